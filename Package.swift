@@ -289,13 +289,13 @@ let testTargets: [Target] = [
             nioPosix,
         ]),
     tests(
-        "Process/UserlandStackTests",
+        "Process/UserSpaceStackTests",
         [
             "CLinuxShims", "Identity", "Primitives", "Sidecar", "SidecarLogic", "SystemIO", "Transport",
-            "UserlandStackProbe", "Workloads", nioCore, nioPosix,
+            "UserSpaceStackProbe", "Workloads", nioCore, nioPosix,
         ], exclude: ["liar.py", "world.py"]),
-    probe("Process/UserlandStackProbe", ["CLinuxShims", "Sidecar", "UserlandStackAttack"]),
-    .target(name: "UserlandStackAttack", path: "Tests/Process/UserlandStackAttack"),
+    probe("Process/UserSpaceStackProbe", ["CLinuxShims", "Sidecar", "UserSpaceStackAttack"]),
+    .target(name: "UserSpaceStackAttack", path: "Tests/Process/UserSpaceStackAttack"),
     tests("Process/ConfinementTests", ["CLinuxShims", "ConfinementProbe", "Node", "Sidecar", "SystemIO"]),
     probe("Process/ConfinementProbe", ["CLinuxShims", "ConfinementAttack", "Node", "Sidecar", "SystemIO"]),
     .target(

@@ -17,8 +17,8 @@ import Volumes
 import Workloads
 
 final class HostAgent {
-    /// No verb of the command's own.
-    static let verb = "host-agent"
+    /// A hidden subcommand.
+    static let subcommand = "host-agent"
     private static let lookMilliseconds = 2_000
     private static let renewalMilliseconds = 60_000
     private static let retryMilliseconds = 15_000
@@ -43,7 +43,7 @@ final class HostAgent {
     /// Since when each `HomeChange` has been due, by its title.
     private var takeovers: [String: Int] = [:]
     /// Whether a takeover may be near, which is worth more frequent looks.
-    private var isAlert = false
+    private var isTakeoverPending = false
 
     static func run() -> Never {
         do { try HostAgent().serve() } catch { log("the agent has ended", error) }
@@ -54,28 +54,30 @@ final class HostAgent {
     private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
     private static func log(_ subject: String, _ error: any Error) {
-        AgentLog.write("\(subject): \(Complaint(error))")
+        AgentLog.write("\(subject): \(CommandError(error))")
     }
 
     private func serve() throws {
-        var looksAt = 0
+        var nextCheckAt = 0
         while true {
             var polled = (descriptors + [caller.requests]).map(Poll.Source.input)
-            Poll.wait(for: &polled, milliseconds: max(0, looksAt - monotonicMilliseconds()))
+            Poll.wait(for: &polled, milliseconds: max(0, nextCheckAt - monotonicMilliseconds()))
             guard !polled[1].isReady else {
-                throw Complaint("mesh/agent-\(host) has ended", fix: "it is started again")
+                throw CommandError("mesh/agent-\(host) has ended", fix: "it is started again")
             }
             reap()
             if polled[0].isReady { accept() }
             if polled[2].isReady { caller.serveRequest() }
-            guard monotonicMilliseconds() >= looksAt else { continue }
-            looksAt = monotonicMilliseconds() + HostAgent.lookMilliseconds
-            _ = socket?.launch.news()
+            guard monotonicMilliseconds() >= nextCheckAt else { continue }
+            nextCheckAt = monotonicMilliseconds() + HostAgent.lookMilliseconds
+            _ = socket?.launch.drainStandardError()
             caller.releaseIfStale()
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
-            do { try look() } catch { HostAgent.log("volumes", error) }
-            if isAlert || socket == nil && !host.isEmpty { looksAt -= HostAgent.lookMilliseconds * 3 / 4 }
+            do { try reconcile() } catch { HostAgent.log("volumes", error) }
+            if isTakeoverPending || socket == nil && !host.isEmpty {
+                nextCheckAt -= HostAgent.lookMilliseconds * 3 / 4
+            }
         }
     }
 
@@ -125,7 +127,7 @@ final class HostAgent {
 
     // MARK: Decisions
 
-    private func look() throws {
+    private func reconcile() throws {
         let known = try VolumeGroup.known(paths)
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: 0) { try SiteAgent(paths).run() } }
@@ -148,20 +150,21 @@ final class HostAgent {
         // Another name lets the job run at once, when an order has changed or an instance has moved.
         var hasher = Hasher()
         hasher.combine(try domain.placed().works.map(\.version))
-        hasher.combine(hosts.map { Set($0.hostStatus.claims.keys) })
+        hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
         start("frozen files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             if let domain = DomainHosts.ofVolumes(paths) { try FrozenOrders.disarm(domain) }
             try FrozenOrders.setDirectoriesAside(paths)
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
-        try look(at: known.filter { !$0.home.isEmpty }, hosts)
+        try reconcile(at: known.filter { !$0.home.isEmpty }, hosts)
     }
 
     private func takeOver(_ groups: [VolumeGroup], _ hosts: [DomainHosts.Host], _ domain: DomainHosts) throws
     {
-        let (now, before) = (monotonicMilliseconds(), takeovers)
+        let now = monotonicMilliseconds()
+        let before = takeovers
         takeovers = [:]
-        isAlert = groups.contains { group in
+        isTakeoverPending = groups.contains { group in
             group.takesOver && hosts.contains { $0.hostStatus.host == group.home && !$0.isAlive }
         }
         for group in groups {
@@ -175,11 +178,11 @@ final class HostAgent {
         }
     }
 
-    private func look(at groups: [VolumeGroup], _ hosts: [DomainHosts.Host]) throws {
+    private func reconcile(at groups: [VolumeGroup], _ hosts: [DomainHosts.Host]) throws {
         let records = VolumeRecords(paths: paths)
         for group in groups {
             if group.home == host {
-                try tend(group, hosts, records)
+                try reconcileHomeVolumes(group, hosts, records)
             } else if FormerHome.isSuperseded(group, hosts, paths) {
                 start("the former data of \(group.title)") { try FormerHome.retire(group, paths) }
             }
@@ -193,17 +196,19 @@ final class HostAgent {
         }
         let unfinished = HeldCopy.abandoned(besides: records.all.filter(\.isCopy), paths)
         if !unfinished.isEmpty { start("unfinished copies") { HeldCopy.remove(abandoned: unfinished) } }
-        let used = groups.map { SnapshotStore.folder(.own, of: $0.volumes, in: paths) }
-        let unused = entries(of: paths.snapshotsFolder).filter {
+        let used = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
+        let unused = entries(of: paths.snapshotsDirectory).filter {
             $0.hasPrefix("own-") && !$0.hasSuffix(".lock")
         }
-        .map { "\(paths.snapshotsFolder)/\($0)" }.filter { !used.contains($0) }
+        .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }
         if !unused.isEmpty { start("old snapshots") { for path in unused { _ = try? removeTree(path) } } }
     }
 
     /// For a service whose home this host is.
-    private func tend(_ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ records: VolumeRecords) throws {
-        let here = group.volumes.filter { FileStatus(KeptVolume($0, in: paths).folder) != nil }
+    private func reconcileHomeVolumes(
+        _ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ records: VolumeRecords
+    ) throws {
+        let here = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         for volume in here where records.record(of: volume).map({ $0.epoch < group.epoch }) ?? true {
             try records.update(volume) { $0.epoch = group.epoch }
         }
@@ -226,7 +231,7 @@ final class HostAgent {
 
     /// Removes what is left of copies that are no longer wanted, or of a move that failed.
     private func tidy(_ group: VolumeGroup, _ hosts: [DomainHosts.Host]) {
-        let index = FileStatus(SnapshotStore.folder(.own, of: group.volumes, in: paths) + "/index")
+        let index = FileStatus(SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/index")
         let isOld = index.map { $0.modified < WallClock.now() - 600 } ?? false
         guard isOld || !CopySender.surplus(group, besides: [], hosts).isEmpty else { return }
         start("former copies of \(group.title)") {
@@ -236,14 +241,14 @@ final class HostAgent {
     }
 }
 
-/// The agent and its processes, which are no verbs of the command's own.
+/// The agent and its processes, which are hidden subcommands.
 package enum AgentProcesses {
     package static func runIfNamed(_ words: [String]) {
-        LeftChanges.runIfNamed(words)
+        OrphanedChanges.runIfNamed(words)
         switch words.first {
-        case HostAgent.verb: HostAgent.run()
-        case HostSocket.verb: HostSocket.run(isCaller: words.count > 1)
-        case SnapshotWorker.verb: SnapshotWorker.run(Array(words.dropFirst()))
+        case HostAgent.subcommand: HostAgent.run()
+        case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
+        case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
         default: return
         }
     }

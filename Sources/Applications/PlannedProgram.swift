@@ -10,12 +10,12 @@ package struct PlannedProgram: Hashable, Sendable {
     package var name: String
     package var command: [String]
     package var environment: [String] = []
-    /// Nil for the file's own folder.
-    package var folder: String?
+    /// Nil for the file's own directory.
+    package var directory: String?
     /// A Unix user, where one is named.
     package var user: String?
     package var restart = WorkloadSpec.Restart.always
-    package var patience = Limits.endingSpan
+    package var timeout = Limits.endingDuration
     package var preparation = Preparation()
     /// Keys of mesh's own config with their values, in the order in which they stand.
     package var settings: [Setting] = []
@@ -74,7 +74,7 @@ package struct HostFacts {
     package var home: String
     /// The content of a file, a text in UTF-8; nil where it can't be read.
     package var read: (String) -> [UInt8]?
-    /// What lies in a folder.
+    /// What lies in a directory.
     package var list: (String) -> [String]
 
     package init(

@@ -17,7 +17,7 @@
 int mesh_open_inside(int root, const char *path, int flags) {
     struct open_how how = {.flags = (uint64_t)(flags | O_CLOEXEC), .resolve = RESOLVE_IN_ROOT};
     long result;
-    // EAGAIN: somebody renames folders meanwhile.
+    // EAGAIN: somebody renames directories meanwhile.
     do {
         result = syscall(SYS_openat2, root, path, &how, sizeof how);
     } while (result < 0 && (errno == EINTR || errno == EAGAIN));

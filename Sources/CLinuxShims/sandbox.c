@@ -68,16 +68,16 @@ static int change_root(int is_empty, const char **step) {
     }
     *step = is_empty ? "mount an empty root" : "mount its folder as the root";
     static const char *const folders[] = {"/tmp", "/run", "/proc", "/dev", "/etc"};
-    const char *folder = NULL;
-    for (size_t index = 0; index < sizeof folders / sizeof *folders && folder == NULL; index++) {
+    const char *directory = NULL;
+    for (size_t index = 0; index < sizeof folders / sizeof *folders && directory == NULL; index++) {
         int result = is_empty ? mount("none", folders[index], "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
                                       "mode=0700,size=64k,nr_inodes=8")
                               : mount(".", folders[index], NULL, MS_BIND | MS_REC, NULL);
         if (result == 0) {
-            folder = folders[index];
+            directory = folders[index];
         }
     }
-    if (folder == NULL || chdir(folder) < 0) {
+    if (directory == NULL || chdir(directory) < 0) {
         return -1;
     }
     *step = "change the root";
@@ -157,10 +157,10 @@ int mesh_sandbox(unsigned descriptors, const char *socket_name, int *listener, c
     return give_up_rights(descriptors, ALL_FILES, step);
 }
 
-int mesh_sandbox_in_folder(unsigned descriptors, int folder, const char **step) {
+int mesh_sandbox_in_directory(unsigned descriptors, int directory, const char **step) {
     // The working directory moves into the new namespace. The descriptor doesn't: `..` would lead out from it.
     *step = "enter its folder";
-    if (fchdir(folder) < 0 || close(folder) < 0) {
+    if (fchdir(directory) < 0 || close(directory) < 0) {
         return -1;
     }
     if (enter_mount_namespace(step) < 0 || change_root(0, step) < 0 ||

@@ -326,7 +326,7 @@ const char *mesh_lua_load(void) {
         lua_setfield(lua, LUA_GLOBALSINDEX, "cjson");
     }
     build_environment(lua);
-    seed_random_anew();
+    reseed_random();
     lua_pushcclosure(lua, handle_error, 0);
     host.handler = luaL_ref(lua, LUA_REGISTRYINDEX);
     host.lua = lua;

@@ -34,7 +34,7 @@ void seed_random(uint32_t number) {
 }
 
 /// Another sequence in each process, by the bytes that the kernel gave it.
-void seed_random_anew(void) {
+void reseed_random(void) {
     uint32_t number = 0;
     const void *bytes = (const void *)getauxval(AT_RANDOM);
     if (bytes != NULL) memcpy(&number, bytes, sizeof number);

@@ -9,7 +9,7 @@ int math_random(lua_State *lua);
 int math_randomseed(lua_State *lua);
 void seed_random(uint32_t number);
 /// Another sequence in each process.
-void seed_random_anew(void);
+void reseed_random(void);
 
 int base_loadstring(lua_State *lua);
 /// `load`, with Lua's own for an upvalue.

@@ -17,7 +17,11 @@ struct BlobRequest: Equatable {
 
     static let bytesMaximum = 4_096
 
-    init(hash: String, start: UInt64 = 0) { (self.hash, isHead, self.start) = (hash, false, start) }
+    init(hash: String, start: UInt64 = 0) {
+        self.hash = hash
+        isHead = false
+        self.start = start
+    }
 
     /// - Parameter head: all lines before the empty one.
     init(parsing head: [UInt8]) throws(Refusal) {
@@ -74,6 +78,7 @@ struct BlobAnswer: Equatable {
         guard let status = message.status,
             let count = message.fields["content-length"].flatMap({ UInt64($0) })
         else { return nil }
-        (self.status, self.count) = (status, count)
+        self.status = status
+        self.count = count
     }
 }

@@ -3,7 +3,7 @@
 //
 // Theory of operation
 //
-//   The sidecar has decided who may call; the program sees nothing of mesh's folders but the one that it serves, and can't
+//   The sidecar has decided who may call; the program sees nothing of mesh's directories but the one that it serves, and can't
 //   change that.
 
 import Glibc
@@ -13,24 +13,24 @@ import Primitives
 import SystemIO
 
 package enum BlobServer {
-    package static func run(_ folder: String) -> Never {
+    package static func run(_ directory: String) -> Never {
         guard let (listener, _) = Socket.listening(onPort: ImageHost.port) else {
             StandardError.write("port \(ImageHost.port) can't be served: \(errorText(errno))\n")
             exit(1)
         }
-        HTTPServer(listener: listener).serve { answer($0, folder) }
+        HTTPServer(listener: listener).serve { answer($0, directory) }
     }
 
     // MARK: One connection
 
-    static func answer(_ connection: Int32, _ folder: String) {
+    static func answer(_ connection: Int32, _ directory: String) {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)
         let item: CBOR? = ConfinedParser.readHead(
             from: connection, atMost: BlobRequest.bytesMaximum, seconds: 30, BlobRequest.item(parsing:))
         guard let item, item != .null else { return }
         do throws(BlobRequest.Refusal) {
             let request = try BlobRequest(item: item)
-            let file = open("\(folder)/\(request.hash)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
+            let file = open("\(directory)/\(request.hash)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
             var status = stat()
             guard file >= 0, fstat(file, &status) == 0, status.st_mode & S_IFMT == S_IFREG,
                 request.start <= UInt64(status.st_size)

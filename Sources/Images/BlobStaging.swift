@@ -13,12 +13,13 @@ struct BlobStaging {
     let paths: MeshPaths
 
     private var own: String { layout + "/blobs/sha256" }
-    private var shared: String { paths.imageBlobsFolder + "/sha256" }
+    private var shared: String { paths.imageBlobsDirectory + "/sha256" }
 
     /// Runs `copy`, and moves its blobs to the shared directory. Layers are kept after a failure too, for the next attempt.
-    func receive(_ copy: () throws(Complaint) -> Void) throws(Complaint) {
-        for folder in [shared, layout + "/blobs", own] where mkdir(folder, 0o755) < 0 && errno != EEXIST {
-            throw WriteFailure.unwritable(folder)
+    func receive(_ copy: () throws(CommandError) -> Void) throws(CommandError) {
+        for directory in [shared, layout + "/blobs", own] where mkdir(directory, 0o755) < 0 && errno != EEXIST
+        {
+            throw WriteFailure.unwritable(directory)
         }
         keepDownloadedLayers()
         for name in layers(in: shared) where symlink("../../../../blobs/sha256/\(name)", "\(own)/\(name)") < 0
@@ -44,23 +45,23 @@ struct BlobStaging {
         try linkShared()
     }
 
-    func linkShared() throws(Complaint) {
+    func linkShared() throws(CommandError) {
         guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
     }
 
     /// Also those of copies that were killed, or still run. A layer gets its name only when it is whole.
     private func keepDownloadedLayers() {
         // Names with a dot are unpacked trees and converted layouts.
-        for copy in entries(of: paths.comingImagesFolder) where !copy.contains(".") {
-            let folder = "\(paths.comingImagesFolder)/\(copy)/blobs/sha256"
-            for name in layers(in: folder) { link("\(folder)/\(name)", "\(shared)/\(name)") }
+        for copy in entries(of: paths.comingImagesDirectory) where !copy.contains(".") {
+            let directory = "\(paths.comingImagesDirectory)/\(copy)/blobs/sha256"
+            for name in layers(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
         }
     }
 
     /// The files that can't be a manifest, whole or damaged.
-    private func layers(in folder: String) -> [String] {
-        entries(of: folder).filter { name in
-            let file = open("\(folder)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
+    private func layers(in directory: String) -> [String] {
+        entries(of: directory).filter { name in
+            let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
             guard file >= 0 else { return false }
             defer { close(file) }
             var first: UInt8 = 0

@@ -37,20 +37,20 @@ package struct DomainImages {
     }
 
     /// Brings it into an OCI layout, by the tag `image`.
-    func copy(_ title: String, into layout: String) throws(Complaint) {
+    func copy(_ title: String, into layout: String) throws(CommandError) {
         let blobs = layout + "/blobs/sha256"
         guard mkdir(blobs, 0o700) == 0 || errno == EEXIST else {
-            throw Complaint("\(blobs) can't be made: \(errorText(errno))", fix: "check its directory")
+            throw CommandError("\(blobs) can't be made: \(errorText(errno))", fix: "check its directory")
         }
         var reasons: [String] = []
         for host in hosts {
-            do throws(Complaint) {
+            do throws(CommandError) {
                 let call = try HostCall(host, by: layout + ".socket", paths)
                 defer { call.end() }
                 let manifest = try manifest(from: call, blobs)
                 for part in [manifest["config"]] + manifest["layers"].list {
                     guard let digest = part["digest"].text, ImageName.isDigest(digest) else {
-                        throw Complaint("the image \(self.digest) has a part without a digest", fix: "")
+                        throw CommandError("the image \(self.digest) has a part without a digest", fix: "")
                     }
                     try call.fetch(String(digest.dropFirst(7)), into: blobs)
                 }
@@ -59,22 +59,22 @@ package struct DomainImages {
                 return
             } catch { reasons.append("\(host): \(error.what)") }
         }
-        throw Complaint(
+        throw CommandError(
             "no other host has \(title): \(reasons.joined(separator: "; "))",
             fix: "import it on one of them: mesh image import FILE")
     }
 
-    private func manifest(from call: HostCall, _ blobs: String) throws(Complaint) -> JSON {
+    private func manifest(from call: HostCall, _ blobs: String) throws(CommandError) -> JSON {
         let hash = String(digest.dropFirst(7))
         try call.fetch(hash, into: blobs)
         let bytes = try FileContent.read("\(blobs)/\(hash)", atMost: Limits.imageDocumentBytesMaximum)
         guard let manifest = JSON(parsing: bytes) else {
-            throw Complaint("\(digest) is no image", fix: "apply its file again")
+            throw CommandError("\(digest) is no image", fix: "apply its file again")
         }
         return manifest
     }
 
-    private func write(_ manifest: JSON, _ layout: String) throws(Complaint) {
+    private func write(_ manifest: JSON, _ layout: String) throws(CommandError) {
         let size = FileStatus("\(layout)/blobs/sha256/\(digest.dropFirst(7))")?.size ?? 0
         let entry = JSON.object([
             "mediaType": .text(manifest["mediaType"].text ?? "application/vnd.oci.image.manifest.v1+json"),
@@ -87,7 +87,7 @@ package struct DomainImages {
         ]
         for (name, content) in files {
             do { try FileBytes.overwrite("\(layout)/\(name)", with: Array("\(content)".utf8)) } catch {
-                throw Complaint(
+                throw CommandError(
                     "\(layout) can't be written: \(errorText(error.code))", fix: "make room on the disk")
             }
         }
@@ -99,17 +99,17 @@ package struct HostCall {
     private let launch: ForwardLaunch
     private let path: String
 
-    init(_ host: String, by path: String, _ paths: MeshPaths) throws(Complaint) {
+    init(_ host: String, by path: String, _ paths: MeshPaths) throws(CommandError) {
         let port = try ForwardedPort(
             parsing: "mesh/\(ImageHost.prefix)\(host):\(ImageHost.port)", namespace: "mesh")
         let name: WorkloadName
         do { name = try WorkloadName(namespace: "mesh", name: "image-pull") } catch {
-            throw Complaint("\(error)", fix: "")
+            throw CommandError("\(error)", fix: "")
         }
         self.path = path
         let listener = try HostCall.listen(path)
         launch = try ForwardLaunch(as: name, calling: [port], in: paths)
-        do throws(Complaint) {
+        do throws(CommandError) {
             try launch.awaitRelay()
             try launch.give(OpenedPort(port, listener: listener), calledBy: "mesh")
         } catch {
@@ -123,11 +123,11 @@ package struct HostCall {
         unlink(path)
     }
 
-    private static func listen(_ path: String) throws(Complaint) -> Int32 {
+    private static func listen(_ path: String) throws(CommandError) -> Int32 {
         unlink(path)
         guard let listener = Socket.listening(at: path, backlog: 8, isBlocking: false) else {
             let code = errno
-            throw Complaint("\(path) can't be made: \(errorText(code))", fix: "see mesh check")
+            throw CommandError("\(path) can't be made: \(errorText(code))", fix: "see mesh check")
         }
         return listener
     }
@@ -135,30 +135,32 @@ package struct HostCall {
     // MARK: Fetching
 
     /// A piece that is there isn't asked for.
-    func fetch(_ hash: String, into blobs: String) throws(Complaint) {
-        let place = "\(blobs)/\(hash)"
-        guard FileStatus(place) == nil else { return }
-        let draft = place + ".part"
+    func fetch(_ hash: String, into blobs: String) throws(CommandError) {
+        let location = "\(blobs)/\(hash)"
+        guard FileStatus(location) == nil else { return }
+        let draft = location + ".part"
         let file = open(draft, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
-            throw Complaint("\(draft) can't be written: \(errorText(errno))", fix: "check its directory")
+            throw CommandError("\(draft) can't be written: \(errorText(errno))", fix: "check its directory")
         }
         defer { close(file) }
         // Another pull may be at it.
         flock(file, LOCK_EX)
-        guard FileStatus(place) == nil else { return }
+        guard FileStatus(location) == nil else { return }
         try receive(BlobRequest(hash: hash, start: UInt64(max(0, lseek(file, 0, SEEK_END)))), to: file)
         guard HostCall.hash(of: file) == hash else {
             unlink(draft)
-            throw Complaint("it has sent something else in the place of \(hash.prefix(12))", fix: "try again")
+            throw CommandError(
+                "it has sent something else in the place of \(hash.prefix(12))", fix: "try again")
         }
-        guard fsync(file) == 0, rename(draft, place) == 0 else {
-            throw Complaint("\(place) can't be written: \(errorText(errno))", fix: "make room on the disk")
+        guard fsync(file) == 0, rename(draft, location) == 0 else {
+            throw CommandError(
+                "\(location) can't be written: \(errorText(errno))", fix: "make room on the disk")
         }
     }
 
     /// The host's server may have just begun, and not listen yet. A registry, which is asked next, may have no such image.
-    private func ask(_ request: BlobRequest) throws(Complaint) -> (
+    private func ask(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {
         let deadline = monotonicMilliseconds() + 10_000
@@ -173,14 +175,14 @@ package struct HostCall {
             }
             usleep(250_000)
         } while monotonicMilliseconds() < deadline
-        throw Complaint("it doesn't answer", fix: "see mesh ps --wide")
+        throw CommandError("it doesn't answer", fix: "see mesh ps --wide")
     }
 
-    private func receive(_ request: BlobRequest, to file: Int32) throws(Complaint) {
+    private func receive(_ request: BlobRequest, to file: Int32) throws(CommandError) {
         let (connection, head) = try ask(request)
         defer { close(connection) }
         guard let answer = BlobAnswer(parsing: head.lines), [200, 206].contains(answer.status) else {
-            throw Complaint("it hasn't got \(request.hash.prefix(12))", fix: "apply its file again")
+            throw CommandError("it hasn't got \(request.hash.prefix(12))", fix: "apply its file again")
         }
         var left = Int(clamping: answer.count)
         var piece = Array(head.rest)
@@ -188,7 +190,8 @@ package struct HostCall {
         while true {
             guard piece.count <= left, writeAll(file, piece) else {
                 throw errno == ENOSPC || errno == EDQUOT
-                    ? WriteFailure.full("it") : Complaint("it can't be saved: \(errorText(errno))", fix: "")
+                    ? WriteFailure.full("it")
+                    : CommandError("it can't be saved: \(errorText(errno))", fix: "")
             }
             left -= piece.count
             if left == 0 { return }
@@ -197,7 +200,7 @@ package struct HostCall {
                 piece = []
             } else {
                 guard count > 0 else {
-                    throw Complaint("it broke off; the download resumes", fix: "try again")
+                    throw CommandError("it broke off; the download resumes", fix: "try again")
                 }
                 piece = Array(buffer[..<count])
             }

@@ -2,9 +2,9 @@ import HostSupport
 import Workloads
 
 package enum ImageArgument {
-    package static func name(_ text: String) throws(Complaint) -> ImageName {
+    package static func name(_ text: String) throws(CommandError) -> ImageName {
         do throws(ConfigurationError) { return try ImageName(parsing: text) } catch {
-            throw Complaint(error.what, fix: error.fix, exitCode: 64)
+            throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }
     }
 }

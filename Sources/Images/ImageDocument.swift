@@ -12,14 +12,14 @@ package struct ImageDocument {
     package let configuration: JSON
 
     /// Reads the image that a layout has by the tag `image`.
-    package init(in layout: String) throws(Complaint) {
+    package init(in layout: String) throws(CommandError) {
         let index = try ImageDocument.json(layout + "/index.json")
         guard let digest = index["manifests"].list.first?["digest"].text, ImageName.isDigest(digest) else {
-            throw Complaint("\(layout) has no image", fix: "pull it again")
+            throw CommandError("\(layout) has no image", fix: "pull it again")
         }
         let manifest = try ImageDocument.json(ImageDocument.blob(digest, in: layout))
         guard let config = manifest["config"]["digest"].text, ImageName.isDigest(config) else {
-            throw Complaint("the image \(digest) has no configuration", fix: "build it with another tool")
+            throw CommandError("the image \(digest) has no configuration", fix: "build it with another tool")
         }
         self.digest = digest
         configuration = try ImageDocument.json(ImageDocument.blob(config, in: layout))
@@ -42,10 +42,10 @@ package struct ImageDocument {
         "\(layout)/blobs/sha256/\(digest.dropFirst("sha256:".count))"
     }
 
-    private static func json(_ path: String) throws(Complaint) -> JSON {
+    private static func json(_ path: String) throws(CommandError) -> JSON {
         guard let value = JSON(parsing: try FileContent.read(path, atMost: Limits.imageDocumentBytesMaximum))
         else {
-            throw Complaint("\(path) is no JSON", fix: "pull the image again")
+            throw CommandError("\(path) is no JSON", fix: "pull the image again")
         }
         return value
     }
@@ -75,7 +75,7 @@ package struct ImageDocument {
         stored.command = texts(config["Cmd"])
         stored.environment = texts(config["Env"]).filter { $0.contains("=") && !$0.hasPrefix("=") }
         stored.user = config["User"].text ?? ""
-        stored.folder = config["WorkingDir"].text ?? ""
+        stored.directory = config["WorkingDir"].text ?? ""
         stored.volumes = keys(config["Volumes"])
         stored.ports = keys(config["ExposedPorts"])
         stored.stopSignal = config["StopSignal"].text ?? ""
@@ -96,13 +96,13 @@ package struct ImageDocument {
         guard words.count > 1, words[0] == "CMD" || words[0] == "CMD-SHELL" else { return nil }
         let rest = Array(words.dropFirst())
         var check = HealthCheck(test: .command(words[0] == "CMD" ? rest : ["/bin/sh", "-c", rest[0]]))
-        func span(_ key: String) -> MonotonicTime.Span? {
-            value[key].integer.flatMap { $0 > 0 ? MonotonicTime.Span(nanoseconds: UInt64($0)) : nil }
+        func duration(_ key: String) -> MonotonicTime.Duration? {
+            value[key].integer.flatMap { $0 > 0 ? MonotonicTime.Duration(nanoseconds: UInt64($0)) : nil }
         }
-        if let span = span("Interval") { check.interval = span }
-        if let span = span("Timeout") { check.timeout = span }
-        if let span = span("StartPeriod") { check.startPeriod = span }
-        if let span = span("StartInterval") { check.startInterval = span }
+        if let duration = duration("Interval") { check.interval = duration }
+        if let duration = duration("Timeout") { check.timeout = duration }
+        if let duration = duration("StartPeriod") { check.startPeriod = duration }
+        if let duration = duration("StartInterval") { check.startInterval = duration }
         if let count = value["Retries"].integer, count > 0 { check.retries = UInt32(clamping: count) }
         // Images were built for an engine that only tells.
         check.restarts = false

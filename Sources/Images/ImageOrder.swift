@@ -13,7 +13,7 @@ extension ImageStore {
     /// - Parameter ordered: the digests in an order; by default those in a launch's environment.
     package func bringFromAnywhere(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, ordered: ImageDigests? = nil
-    ) throws(Complaint) -> StoredImage {
+    ) throws(CommandError) -> StoredImage {
         var others = source
         var why = ""
         let told =
@@ -22,19 +22,19 @@ extension ImageStore {
             if let pinned = image(name, digest: ordered) { return pinned }
             others.domain = DomainImages(ordered, paths)
             if others.domain != nil {
-                do throws(Complaint) { return try bring(others, as: name) } catch {
+                do throws(CommandError) { return try bring(others, as: name) } catch {
                     // Another one of that name is here, which will do.
                     guard image(name) == nil else { throw error }
                     why = "; \(error.what)"
                 }
             }
         }
-        do throws(Complaint) { return try bring(source, as: name, login: login) } catch {
+        do throws(CommandError) { return try bring(source, as: name, login: login) } catch {
             if why.isEmpty, let digest = DomainImages.ordered(name, paths) {
                 others.domain = DomainImages(digest, paths)
                 if others.domain != nil, let image = try? bring(others, as: name) { return image }
             }
-            throw Complaint(error.what + why, fix: error.fix, exitCode: error.exitCode)
+            throw CommandError(error.what + why, fix: error.fix, exitCode: error.exitCode)
         }
     }
 }

@@ -6,7 +6,7 @@ import Workloads
 
 package struct ImageSource {
     /// In skopeo's words: `docker://…`, `docker-archive:…`, `oci:…`.
-    let place: String
+    let reference: String
     /// For people.
     let title: String
     /// Of the registry, where it is one.
@@ -16,26 +16,26 @@ package struct ImageSource {
     /// What logs in to it, in place of the user's own login files.
     var loginFile: String?
     /// A registry that sends nothing for so many seconds is given up.
-    package var patience = 60
-    /// Other hosts of the domain, in place of `place`.
+    package var timeout = 60
+    /// Other hosts of the domain, in place of `reference`.
     package var domain: DomainImages?
 
     package init(of name: ImageName) {
-        place = "docker://" + name.reference
+        reference = "docker://" + name.reference
         title = name.familiar
         registry = name.registry
         isLocal = name.isLocal
     }
 
-    package init(place: String, title: String) {
-        self.place = place
+    package init(reference: String, title: String) {
+        self.reference = reference
         self.title = title
     }
 
     // MARK: Copying
 
     /// Copies it into an OCI layout, by the tag `image`.
-    package func copy(into layout: String, options: [String] = []) throws(Complaint) {
+    package func copy(into layout: String, options: [String] = []) throws(CommandError) {
         if let domain { return try domain.copy(title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
         if isShown { Notices.send("\(title)\n") }
@@ -46,21 +46,24 @@ package struct ImageSource {
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         let run = try ToolRun.run(
             ["skopeo"] + policy + ["copy", "--retry-times", "2"] + options + access + [
-                place, "oci:\(layout):image",
+                reference, "oci:\(layout):image",
             ],
             isShown: isShown
         ) {
             let now = ImageSource.progress(in: layout)
-            if now != last { (last, since) = (now, monotonicMilliseconds()) }
-            hasStalled = registry != nil && monotonicMilliseconds() - since > patience * 1_000
+            if now != last {
+                last = now
+                since = monotonicMilliseconds()
+            }
+            hasStalled = registry != nil && monotonicMilliseconds() - since > timeout * 1_000
             return hasStalled
         }
         guard !hasStalled else {
-            throw Complaint(
-                "\(registry ?? title) has sent nothing of \(title) for \(patience) s",
+            throw CommandError(
+                "\(registry ?? title) has sent nothing of \(title) for \(timeout) s",
                 fix: "try again: the download resumes; --patience SECONDS waits longer")
         }
-        guard run.hasSucceeded else { throw ImageTrouble.complaint(run.complaints, self) }
+        guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
     }
 
     /// Without a session, skopeo looks for logins in /run/containers, and gives up where root's tools have made that for
@@ -84,10 +87,12 @@ package struct ImageSource {
     func originalConfiguration() -> JSON {
         guard domain == nil else { return .null }
         let words =
-            ["skopeo"] + policy + ["--command-timeout", "\(patience)s", "inspect", "--config", "--raw"]
+            ["skopeo"] + policy + ["--command-timeout", "\(timeout)s", "inspect", "--config", "--raw"]
         let isHidden = ImageSource.hideLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
-        guard let run = try? ToolRun.run(words + inspection + [place]), run.hasSucceeded else { return .null }
+        guard let run = try? ToolRun.run(words + inspection + [reference]), run.hasSucceeded else {
+            return .null
+        }
         return JSON(parsing: run.output) ?? .null
     }
 

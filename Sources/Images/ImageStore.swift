@@ -1,4 +1,4 @@
-// The images of one user, on the disk: see `MeshPaths.imagesFolder`.
+// The images of one user, on the disk: see `MeshPaths.imagesDirectory`.
 //
 // Theory of operation
 //
@@ -29,18 +29,18 @@ package struct ImageStore {
     // MARK: Reading
 
     /// All that are here, by their names.
-    package func images() -> [StoredImage] { images(in: paths.imageNamesFolder) }
+    package func images() -> [StoredImage] { images(in: paths.imageNamesDirectory) }
 
     /// The paths that any image here declares as volumes.
     package var declaredTargets: [String] {
-        (images() + images(in: paths.pinnedImagesFolder)).flatMap(\.volumes).compactMap {
+        (images() + images(in: paths.pinnedImagesDirectory)).flatMap(\.volumes).compactMap {
             try? ConfigurationGrammar.volumeTarget($0)
         }
     }
 
-    private func images(in folder: String) -> [StoredImage] {
-        entries(of: folder).filter { !$0.contains(".") }.compactMap {
-            let bytes = try? FileContent.read("\(folder)/\($0)", atMost: Limits.imageDocumentBytesMaximum)
+    private func images(in directory: String) -> [StoredImage] {
+        entries(of: directory).filter { !$0.contains(".") }.compactMap {
+            let bytes = try? FileContent.read("\(directory)/\($0)", atMost: Limits.imageDocumentBytesMaximum)
             return bytes.flatMap { try? StoredImage(canonical: $0) }
         }.sorted { $0.title < $1.title }
     }
@@ -51,7 +51,7 @@ package struct ImageStore {
 
     /// Also where its name leads to another one by now.
     package func image(_ name: ImageName, digest: String) -> StoredImage? {
-        (images() + images(in: paths.pinnedImagesFolder)).first {
+        (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.full && $0.digest == digest && FileStatus(paths.imageTree($0)) != nil
         }
     }
@@ -63,20 +63,21 @@ package struct ImageStore {
     /// - Parameter takesName: false: it is pinned, and the name goes on leading to the image that it has.
     package func bring(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, takesName: Bool = true
-    ) throws(Complaint) -> StoredImage {
+    ) throws(CommandError) -> StoredImage {
         // What the image says nothing of, its root above all, is readable by its users, whatever this one's habit is.
         umask(0o022)
-        try paths.makeImageFolders()
+        try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
         defer { close(lock) }
-        let layout = "\(paths.comingImagesFolder)/\(getpid())-\(monotonicMilliseconds())"
-        let (tree, loginFile) = (layout + ".tree", layout + ".login")
+        let layout = "\(paths.comingImagesDirectory)/\(getpid())-\(monotonicMilliseconds())"
+        let tree = layout + ".tree"
+        let loginFile = layout + ".login"
         defer {
-            _ = try? InsideRun.removeTrees([
+            _ = try? UserNamespaceRun.removeTrees([
                 layout, tree, loginFile, layout + ".gzip", tree + ".link",
             ])
         }
-        try PrivateFolder.make(layout, in: paths)
+        try PrivateDirectory.make(layout, in: paths)
         var source = source
         if let login {
             try login.write(for: name.registry, to: loginFile)
@@ -84,7 +85,7 @@ package struct ImageStore {
         }
         let staging = BlobStaging(layout: layout, paths: paths)
         if source.domain == nil {
-            try staging.receive { () throws(Complaint) in try source.copy(into: layout) }
+            try staging.receive { () throws(CommandError) in try source.copy(into: layout) }
         } else {
             // Blobs from other hosts are renamed into place, and their parts stay there to be resumed.
             try staging.linkShared()
@@ -92,7 +93,7 @@ package struct ImageStore {
         }
         let document = try ImageDocument(in: layout)
         guard document.system == "linux", ImageProcessor.runs(document.architecture) else {
-            throw Complaint(
+            throw CommandError(
                 "\(source.title) is for \(document.system) on \(document.architecture), and this host is linux on "
                     + ImageProcessor.own,
                 fix: "choose an image for \(ImageProcessor.own), or install qemu-user-static")
@@ -101,7 +102,7 @@ package struct ImageStore {
         stored.arrived = UInt64(WallClock.now()) * 1_000
         stored.hasOneOwner = try identities() == 1
         try unpack(layout, document, stored, by: tree)
-        try keep(layout, at: "\(paths.imageLayoutsFolder)/\(stored.hash)")
+        try keep(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
         if takesName {
             try give(name, to: stored)
             if source.registry != nil { noteFetched(stored, as: name) }
@@ -111,7 +112,7 @@ package struct ImageStore {
         return stored
     }
 
-    package func give(_ name: ImageName, to stored: StoredImage) throws(Complaint) {
+    package func give(_ name: ImageName, to stored: StoredImage) throws(CommandError) {
         if let former = image(name), former.digest != stored.digest {
             try write(former, to: paths.imageFile(name, pinned: former.digest))
         }
@@ -121,22 +122,22 @@ package struct ImageStore {
 
     /// No image is removed meanwhile.
     package func holding(_ body: () throws -> Void) throws {
-        try paths.makeImageFolders()
+        try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
         defer { close(lock) }
         try body()
     }
 
     /// How many ids the files of images may belong to.
-    private func identities() throws(Complaint) -> Int {
-        Int(String(decoding: try InsideRun.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
+    private func identities() throws(CommandError) -> Int {
+        Int(String(decoding: try UserNamespaceRun.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
     }
 
     private func unpack(_ original: String, _ document: ImageDocument, _ image: StoredImage, by draft: String)
-        throws(Complaint)
+        throws(CommandError)
     {
-        let place = paths.imageTree(image)
-        guard FileStatus(place) == nil else { return }
+        let location = paths.imageTree(image)
+        guard FileStatus(location) == nil else { return }
         if image.hasOneOwner {
             Notices.send(
                 "mesh: all files of \(image.title) will belong to you, since no ids are set aside for you; programs that "
@@ -148,42 +149,44 @@ package struct ImageStore {
         // Debian 12's umoci reads no zstd. The image keeps its own blobs, and with them its digest.
         if document.hasZstdLayers {
             layout += ".gzip"
-            try ImageSource(place: "oci:\(original):image", title: image.title).copy(
+            try ImageSource(reference: "oci:\(original):image", title: image.title).copy(
                 into: layout, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
         }
-        // The last step is taken inside, too: the image's own folder may be one that its owner can't write to.
+        // The last step is taken inside, too: the image's own directory may be one that its owner can't write to.
         let script = """
             umoci raw unpack $4 --image "$1:image" "$2" >&2 || exit
             draft=$2 place=$3 mesh=$5; shift 5
-            for other; do "$mesh" \(TreeLinks.verb) "$draft" "$other"; done
+            for other; do "$mesh" \(TreeLinks.subcommand) "$draft" "$other"; done
             sync -f "$draft" && exec mv -T -- "$draft" "$place"
             """
         let mesh = ProgramSearch.own("mesh") ?? "mesh"
-        let run = try InsideRun.unpack(
+        let run = try UserNamespaceRun.unpack(
             script,
-            [layout, draft, place, image.hasOneOwner ? "--rootless" : "", mesh]
+            [layout, draft, location, image.hasOneOwner ? "--rootless" : "", mesh]
                 + trees(sharing: document, image),
-            into: paths.imagesFolder,
+            into: paths.imagesDirectory,
             makesDevices: true)
-        guard !run.hasSucceeded, FileStatus(place) == nil else { return }
-        if run.complaints.contains("umoci: not found") {
-            throw Complaint(
+        guard !run.hasSucceeded, FileStatus(location) == nil else { return }
+        if run.errorOutput.contains("umoci: not found") {
+            throw CommandError(
                 "images need umoci, which isn't installed", fix: "as root: apt install skopeo umoci")
         }
-        _ = try? InsideRun.removeTrees([draft])
+        _ = try? UserNamespaceRun.removeTrees([draft])
         let blobs = ImageDocument.blobs(in: layout).map { ImageDocument.blob($0, in: layout) }
-        if InsideRun.lacksRoom(for: blobs, at: paths.imagesFolder) { throw WriteFailure.full(image.title) }
-        throw Complaint(
-            "\(image.title) can't be unpacked: \(ImageTrouble.lastWords(run.complaints))",
+        if UserNamespaceRun.lacksRoom(for: blobs, at: paths.imagesDirectory) {
+            throw WriteFailure.full(image.title)
+        }
+        throw CommandError(
+            "\(image.title) can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput))",
             fix: "pull it again, or check whether other images can be")
     }
 
     /// A few trees that together have all those layers of an image that are here already.
     private func trees(sharing document: ImageDocument, _ image: StoredImage) -> [String] {
-        let others = (images() + images(in: paths.pinnedImagesFolder)).filter {
+        let others = (images() + images(in: paths.pinnedImagesDirectory)).filter {
             $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.imageTree($0)) != nil
         }.map { other in
-            (other, (try? ImageDocument(in: "\(paths.imageLayoutsFolder)/\(other.hash)"))?.layers ?? [])
+            (other, (try? ImageDocument(in: "\(paths.imageLayoutsDirectory)/\(other.hash)"))?.layers ?? [])
         }
         var (open, trees) = (document.layers, [String]())
         while let (best, layers) = others.max(by: {
@@ -197,15 +200,15 @@ package struct ImageStore {
         return trees
     }
 
-    private func keep(_ layout: String, at place: String) throws(Complaint) {
-        guard FileStatus(place) == nil else { return }
+    private func keep(_ layout: String, at location: String) throws(CommandError) {
+        guard FileStatus(location) == nil else { return }
         // Another pull may be first, with the same blobs.
         guard ["index.json", "oci-layout"].allSatisfy({ Durable.sync("\(layout)/\($0)") }),
-            Durable.rename(layout, to: place) || errno == EEXIST || errno == ENOTEMPTY
-        else { throw WriteFailure.unwritable(place) }
+            Durable.rename(layout, to: location) || errno == EEXIST || errno == ENOTEMPTY
+        else { throw WriteFailure.unwritable(location) }
     }
 
-    private func write(_ image: StoredImage, to path: String) throws(Complaint) {
+    private func write(_ image: StoredImage, to path: String) throws(CommandError) {
         let draft = "\(path).\(getpid())"
         do { try FileBytes.replace(path, with: image.encoded(), draft: draft) } catch {
             throw WriteFailure.unwritable(path, code: error.code)
@@ -215,10 +218,10 @@ package struct ImageStore {
     // MARK: Removing
 
     /// Takes the name away, and the files where no other name leads to them.
-    package func remove(_ image: StoredImage) throws(Complaint) {
+    package func remove(_ image: StoredImage) throws(CommandError) {
         let others = images().filter { $0.digest == image.digest && $0.name != image.name }
         if others.isEmpty, isRunning(image) {
-            throw Complaint(
+            throw CommandError(
                 "a workload runs \(image.title)", fix: "end that first: mesh status shows it")
         }
         guard let name = try? ImageName(parsing: image.name), unlink(paths.imageFile(name)) == 0 else {
@@ -234,26 +237,26 @@ package struct ImageStore {
     }
 
     /// Removes what no name leads to any more, and nobody runs; while images come, the next time.
-    package func clean() throws(Complaint) {
-        guard FileStatus(paths.imagesFolder) != nil else { return }
+    package func clean() throws(CommandError) {
+        guard FileStatus(paths.imagesDirectory) != nil else { return }
         let lock = try lock(LOCK_EX | LOCK_NB)
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
         let known = images() + prunePinned()
-        var over = entries(of: paths.comingImagesFolder).map { "\(paths.comingImagesFolder)/\($0)" }
+        var over = entries(of: paths.comingImagesDirectory).map { "\(paths.comingImagesDirectory)/\($0)" }
         let trees = Set(known.map(paths.imageTree))
-        for name in entries(of: paths.imageTreesFolder) {
-            let place = "\(paths.imageTreesFolder)/\(name)"
-            let tree = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-            if !trees.contains(place), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 {
-                over.append(setAside(place))
+        for name in entries(of: paths.imageTreesDirectory) {
+            let location = "\(paths.imageTreesDirectory)/\(name)"
+            let tree = open(location, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            if !trees.contains(location), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 {
+                over.append(setAside(location))
             }
             if tree >= 0 { close(tree) }
         }
         let hashes = Set(known.map(\.hash))
         var needed: Set<String> = []
-        for hash in entries(of: paths.imageLayoutsFolder) {
-            let layout = "\(paths.imageLayoutsFolder)/\(hash)"
+        for hash in entries(of: paths.imageLayoutsDirectory) {
+            let layout = "\(paths.imageLayoutsDirectory)/\(hash)"
             if hashes.contains(hash) {
                 needed.formUnion(
                     ImageDocument.blobs(in: layout).map { String($0.dropFirst("sha256:".count)) })
@@ -261,22 +264,22 @@ package struct ImageStore {
                 over.append(setAside(layout))
             }
         }
-        let blobs = paths.imageBlobsFolder + "/sha256"
+        let blobs = paths.imageBlobsDirectory + "/sha256"
         for blob in entries(of: blobs) where !needed.contains(blob) { unlink("\(blobs)/\(blob)") }
         guard !over.isEmpty else { return }
-        _ = try InsideRun.removeTrees(over)
+        _ = try UserNamespaceRun.removeTrees(over)
     }
 
     /// A removal may be interrupted, and the next pull would take the rest for the whole. The parent stays the same, since moving a
     /// directory needs the right to write to it.
-    private func setAside(_ place: String) -> String {
-        let aside = "\(FilePath.folder(of: place))/gone-\(UInt64.random(in: 0...(.max)))"
-        return rename(place, aside) == 0 ? aside : place
+    private func setAside(_ location: String) -> String {
+        let aside = "\(FilePath.directory(of: location))/gone-\(UInt64.random(in: 0...(.max)))"
+        return rename(location, aside) == 0 ? aside : location
     }
 
     /// - Returns: the pinned images that orders still name.
     private func prunePinned() -> [StoredImage] {
-        let pinned = images(in: paths.pinnedImagesFolder)
+        let pinned = images(in: paths.pinnedImagesDirectory)
         let ordered = pinned.isEmpty ? [] : StoredOrders.images(in: paths)
         return pinned.filter { image in
             guard let name = try? ImageName(parsing: image.name) else { return false }
@@ -289,8 +292,8 @@ package struct ImageStore {
     // MARK: The disk
 
     /// - Returns: -1 where somebody else has it and `kind` doesn't wait.
-    private func lock(_ kind: Int32) throws(Complaint) -> Int32 {
-        let path = paths.imagesFolder + "/lock"
+    private func lock(_ kind: Int32) throws(CommandError) -> Int32 {
+        let path = paths.imagesDirectory + "/lock"
         let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw WriteFailure.unwritable(path) }
         if flock(file, kind) == 0 { return file }

@@ -14,13 +14,13 @@ package struct RegistryLogin {
     }
 
     /// In the form of docker's own file.
-    func write(for registry: String, to path: String) throws(Complaint) {
+    func write(for registry: String, to path: String) throws(CommandError) {
         let entry = JSON.object(["auth": .text(Base64.encode(Array("\(user):\(password)".utf8)))])
         let content = JSON.object([
             "auths": .object([JSON.Member(key: registry, value: entry)])
         ])
         do { try FileBytes.create(path, with: Array("\(content)".utf8), isDurable: false) } catch {
-            throw Complaint(
+            throw CommandError(
                 "\(path) can't be written: \(errorText(error.code))", fix: "make room on the disk")
         }
     }

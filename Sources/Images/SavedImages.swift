@@ -1,4 +1,4 @@
-// The images in a file or folder that some tool has written, known by what lies in it.
+// The images in a file or directory that some tool has written, known by what lies in it.
 
 import Glibc
 import HostClient
@@ -18,15 +18,15 @@ package struct SavedImages {
     private let link: String
 
     /// - Parameter path: `-` for standard input.
-    package init(_ path: String, _ store: ImageStore) throws(Complaint) {
-        try store.paths.makeImageFolders()
-        link = "\(store.paths.comingImagesFolder)/\(getpid()).saved"
-        do throws(Complaint) {
+    package init(_ path: String, _ store: ImageStore) throws(CommandError) {
+        try store.paths.makeImageDirectories()
+        link = "\(store.paths.comingImagesDirectory)/\(getpid()).saved"
+        do throws(CommandError) {
             if path == "-" { try SavedImages.spool(to: link) } else { try SavedImages.link(link, to: path) }
             let title = path == "-" ? "standard input" : path
             images = try find(titled: title)
             guard !images.isEmpty else {
-                throw Complaint("\(title) lists no image", fix: "save one again: docker save NAME >FILE")
+                throw CommandError("\(title) lists no image", fix: "save one again: docker save NAME >FILE")
             }
         } catch {
             unlink(link)
@@ -36,18 +36,18 @@ package struct SavedImages {
 
     package func close() { unlink(link) }
 
-    private static func link(_ link: String, to path: String) throws(Complaint) {
+    private static func link(_ link: String, to path: String) throws(CommandError) {
         guard let real = realpath(path, nil) else {
-            throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name")
+            throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its name")
         }
         defer { free(real) }
         unlink(link)
         guard symlink(real, link) == 0 else {
-            throw Complaint("\(link) can't be made: \(errorText(errno))", fix: "check its directory")
+            throw CommandError("\(link) can't be made: \(errorText(errno))", fix: "check its directory")
         }
     }
 
-    private static func spool(to path: String) throws(Complaint) {
+    private static func spool(to path: String) throws(CommandError) {
         let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         defer { if file >= 0 { Glibc.close(file) } }
         var buffer = [UInt8](repeating: 0, count: 1 << 20)
@@ -58,14 +58,14 @@ package struct SavedImages {
 
     // MARK: What it is
 
-    private func find(titled title: String) throws(Complaint) -> [Image] {
-        func source(_ place: String) -> ImageSource { ImageSource(place: place, title: title) }
-        guard let status = FileStatus(link), !status.isFolder else { return try findInFolder(title) }
+    private func find(titled title: String) throws(CommandError) -> [Image] {
+        func source(_ location: String) -> ImageSource { ImageSource(reference: location, title: title) }
+        guard let status = FileStatus(link), !status.isDirectory else { return try findInDirectory(title) }
         let list = try ToolRun.run(["tar", "-tf", link])
         let names = String(decoding: list.output, as: UTF8.self).split(separator: "\n").map(String.init)
         guard list.hasSucceeded, !names.isEmpty else {
-            throw Complaint(
-                "\(title) is no tar file: \(ImageTrouble.lastWords(list.complaints))",
+            throw CommandError(
+                "\(title) is no tar file: \(ImageToolErrors.lastOutput(list.errorOutput))",
                 fix: "give what docker save wrote, or a tar file of a file tree")
         }
         if let manifest = names.first(where: { ["manifest.json", "./manifest.json"].contains($0) }) {
@@ -85,24 +85,25 @@ package struct SavedImages {
         return [Image(source: source("tarball:\(link)"), name: try? ImageName(parsing: stem))]
     }
 
-    private func findInFolder(_ title: String) throws(Complaint) -> [Image] {
-        func source(_ place: String) -> ImageSource { ImageSource(place: place, title: title) }
+    private func findInDirectory(_ title: String) throws(CommandError) -> [Image] {
+        func source(_ location: String) -> ImageSource { ImageSource(reference: location, title: title) }
         if let bytes = try? FileContent.read(link + "/index.json", atMost: Limits.imageDocumentBytesMaximum) {
             return SavedImages.ofIndex(JSON(parsing: bytes) ?? .null, "oci:\(link)", source)
         }
         if FileStatus(link + "/manifest.json") != nil, FileStatus(link + "/version") != nil {
             return [Image(source: source("dir:\(link)"), name: nil)]
         }
-        throw Complaint(
+        throw CommandError(
             "\(title) is no OCI layout",
             fix: "if it is a file tree: tar -C \(title) -c . | mesh image import - NAME")
     }
 
-    private func document(_ name: String) throws(Complaint) -> JSON {
+    private func document(_ name: String) throws(CommandError) -> JSON {
         JSON(parsing: try ToolRun.run(["tar", "-xOf", link, name]).output) ?? .null
     }
 
-    private static func ofIndex(_ index: JSON, _ place: String, _ source: (String) -> ImageSource) -> [Image]
+    private static func ofIndex(_ index: JSON, _ location: String, _ source: (String) -> ImageSource)
+        -> [Image]
     {
         let manifests = index["manifests"].list
         return manifests.map { manifest in
@@ -110,7 +111,8 @@ package struct SavedImages {
             let tag = notes["org.opencontainers.image.ref.name"].text
             let whole = notes["io.containerd.image.name"].text ?? tag.flatMap { $0.contains("/") ? $0 : nil }
             let behind = manifests.count > 1 ? tag.map { ":\($0)" } ?? "" : ""
-            return Image(source: source(place + behind), name: whole.flatMap { try? ImageName(parsing: $0) })
+            return Image(
+                source: source(location + behind), name: whole.flatMap { try? ImageName(parsing: $0) })
         }
     }
 }

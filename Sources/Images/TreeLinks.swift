@@ -12,8 +12,8 @@ import Glibc
 import HostSupport
 
 package struct TreeLinks {
-    /// How `ImageStore` starts it; no verb of the command's own.
-    static let verb = "image-links"
+    /// How `ImageStore` starts it; a hidden subcommand.
+    static let subcommand = "image-links"
     /// cron and mail servers refuse their files there if those have several links.
     private static let unlinked: Set<String> = ["/etc", "/var/spool", "/var/mail"]
     private static let depthMaximum = 64
@@ -26,20 +26,23 @@ package struct TreeLinks {
     private init(draft: String) { self.draft = draft }
 
     package static func runIfNamed(_ words: [String]) {
-        guard words.count == 3, words[0] == verb else { return }
+        guard words.count == 3, words[0] == subcommand else { return }
         var links = TreeLinks(draft: words[1] + ".link")
         links.link(
             open(words[1], flags | O_DIRECTORY), to: open(words[2], flags | O_DIRECTORY), at: "", depth: 0)
         exit(0)
     }
 
-    /// Closes both folders.
+    /// Closes both directories.
     private mutating func link(_ new: Int32, to other: Int32, at path: String, depth: Int) {
-        defer { for folder in [new, other] where folder >= 0 { close(folder) } }
-        var folder = stat()
-        guard new >= 0, other >= 0, depth < TreeLinks.depthMaximum, fstat(new, &folder) == 0 else { return }
+        defer { for directory in [new, other] where directory >= 0 { close(directory) } }
+        var directory = stat()
+        guard new >= 0, other >= 0, depth < TreeLinks.depthMaximum, fstat(new, &directory) == 0 else {
+            return
+        }
         for name in entries(of: "/proc/self/fd/\(new)") {
-            var (ours, theirs) = (stat(), stat())
+            var ours = stat()
+            var theirs = stat()
             guard fstatat(new, name, &ours, AT_SYMLINK_NOFOLLOW) == 0,
                 fstatat(other, name, &theirs, AT_SYMLINK_NOFOLLOW) == 0
             else { continue }
@@ -54,7 +57,7 @@ package struct TreeLinks {
                 unlink(draft)
             }
         }
-        futimens(new, [folder.st_atim, folder.st_mtim])
+        futimens(new, [directory.st_atim, directory.st_mtim])
     }
 
     private static func areAlike(_ one: stat, _ other: stat) -> Bool {
@@ -66,7 +69,8 @@ package struct TreeLinks {
     }
 
     private mutating func haveEqualContent(_ name: String, _ new: Int32, _ other: Int32) -> Bool {
-        let (ours, theirs) = (openat(new, name, TreeLinks.flags), openat(other, name, TreeLinks.flags))
+        let ours = openat(new, name, TreeLinks.flags)
+        let theirs = openat(other, name, TreeLinks.flags)
         defer { for file in [ours, theirs] where file >= 0 { close(file) } }
         guard ours >= 0, theirs >= 0, let attributes = attributes(of: ours),
             attributes == self.attributes(of: theirs)

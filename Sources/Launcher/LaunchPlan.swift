@@ -24,7 +24,7 @@ struct LaunchPlan {
     var sidecar: String
     /// The workload's environment.
     var environment: [SystemText]
-    var workingFolder: SystemText?
+    var workingDirectory: SystemText?
     /// Where its program is one of an image.
     @Boxed var image: ImagePlan?
     /// Of several programs those with images of their own, but for the one whose image is the workload's.
@@ -47,8 +47,8 @@ struct LaunchPlan {
     /// What the command line says beside the config file.
     var flags = LaunchFlags()
 
-    var instanceFolder: String { paths.instanceFolder(instance) }
-    var sharedMemory: [SharedMemory] { SharedMemory.all(configuration, in: instanceFolder) }
+    var instanceDirectory: String { paths.instanceDirectory(instance) }
+    var sharedMemory: [SharedMemory] { SharedMemory.all(configuration, in: instanceDirectory) }
 
     /// What a sidecar is told first.
     ///
@@ -61,7 +61,7 @@ struct LaunchPlan {
         SidecarStart(
             configuration: current ?? configuration.encoded(), instance: other ?? instance,
             incarnation: incarnation,
-            runtimeFolder: paths.runtime, stateFolder: paths.state, configFolder: paths.config,
+            runtimeDirectory: paths.runtime, stateDirectory: paths.state, configDirectory: paths.config,
             executableDigest: digest?.digest, interpreter: digest?.interpreter,
             configurationPath: configurationFile, joins: joins,
             logsToStandardError: logsToStandardError, executable: sidecar)
@@ -75,6 +75,6 @@ struct NotifyPlan {
     /// The launcher's own socket.
     var relay: String
 
-    /// Where the workload finds it: at the same path, or in systemd's masked folder where that is too long for an address.
+    /// Where the workload finds it: at the same path, or in systemd's masked directory where that is too long for an address.
     var inside: String { UnixAddress(relay) == nil ? "/run/systemd/notify" : relay }
 }

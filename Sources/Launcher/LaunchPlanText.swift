@@ -8,7 +8,7 @@ extension LaunchPlan {
         let pings = identity.pingGroups
         let datapath = configuration.datapath == .slirp ? WorkloadConfiguration.Datapath.slirp : .veth
         let network = NetworkPlan(
-            datapath: datapath, own: ownAddress, hasTAP: true, hasDoor: configuration.hasDoor)
+            datapath: datapath, own: ownAddress, hasTAP: true, hasPortProxy: configuration.hasPortProxy)
         var lines = [
             "workload    \(configuration.workload)\(configuration.isNamed ? "" : " (made up: it may not serve)")",
             "command     \(command.map(\.description).joined(separator: " "))",
@@ -17,7 +17,7 @@ extension LaunchPlan {
         if let image {
             lines += [
                 "image       \(image.stored.name), \(image.stored.digest)",
-                "runs as     \(image.rights.user.userID):\(image.rights.user.groupID), in \(image.program.folder)",
+                "runs as     \(image.rights.user.userID):\(image.rights.user.groupID), in \(image.program.directory)",
             ]
             lines += image.volumes.map { "volume      \($0.target)\($0.isReadOnly ? " (read-only)" : "")" }
         }
@@ -40,7 +40,7 @@ extension LaunchPlan {
             }
         }
         lines += (network.steps + network.stepsOfIPv6).map { "  \($0.space.letter) \($0.step.text)" }
-        lines += masks.folders.map { "mask        \($0)" } + masks.files.map { "mask        \($0)" }
+        lines += masks.directories.map { "mask        \($0)" } + masks.files.map { "mask        \($0)" }
         lines += masks.binds.map { "bind        \($0.target)\($0.isReadOnly ? " (read-only)" : "")" }
         return lines.joined(separator: "\n") + "\n"
     }
@@ -72,8 +72,8 @@ extension NetworkPlan.Step {
         case .route(let route):
             "\(route.isLocal ? "local " : "")\(route.destination)"
                 + (route.gateway.map { " via \($0) onlink" } ?? "") + " dev \(route.device)"
-                + (route.source.map { " src \($0)" } ?? "") + (route.isOfDoor ? " table 77" : "")
-        case .doorRule(let source): "rule from \(source) table 77"
+                + (route.source.map { " src \($0)" } ?? "") + (route.isOfPortRelay ? " table 77" : "")
+        case .portProxyRule(let source): "rule from \(source) table 77"
         }
     }
 }

@@ -1,4 +1,4 @@
-// From the command line to a plan: config, user, folders, masks.
+// From the command line to a plan: config, user, directories, masks.
 
 import Glibc
 import Identity
@@ -14,16 +14,16 @@ struct LaunchPreparation {
     /// Of whoever starts the launcher, whose node and trust domain these are.
     let account = Account.current()
     /// Nothing, but for a launch.
-    let beginning = LaunchBeginning()
+    let beginning = EarlyLaunch()
 
     /// What runs, and for whom.
     func configuration() throws(LaunchFailure) -> WorkloadConfiguration {
         var file: WorkloadConfiguration?
         if let path = arguments.configurationFile {
             file = try ConfigurationCache.load(
-                path, paths: Folders.paths(for: account), account: account, programs: programs)
+                path, paths: Directories.paths(for: account), account: account, programs: programs)
         }
-        let told = ToldCommand.of(givenCommand)
+        let told = ReportedCommand.of(givenCommand)
         if arguments.action == .printConfiguration, told != arguments.command {
             throw LaunchFailure(
                 "the command can't stand in a config file: it has more than "
@@ -44,7 +44,7 @@ struct LaunchPreparation {
     /// The name of one's own trust domain, where it is known and a flag needs it.
     private var ownDomain: String? {
         guard arguments.overrides.spellsDomain else { return nil }
-        let bundle = FileBytes.read(Folders.paths(for: account).trustBundleFile)
+        let bundle = FileBytes.read(Directories.paths(for: account).trustBundleFile)
         return bundle.flatMap { try? TrustBundle(canonical: $0) }?.trustDomain
     }
 
@@ -55,13 +55,13 @@ struct LaunchPreparation {
     /// The node runs from here on, but for a dry run.
     func plan(_ configuration: WorkloadConfiguration) throws(LaunchFailure) -> LaunchPlan {
         try LaunchPreparation.refuseInheritedListeners()
-        try LaunchPreparation.refuseRelativeFolders()
+        try LaunchPreparation.refuseRelativeDirectories()
         if arguments.action == .launch { try LaunchPreparation.refuseNesting() }
-        // Before the folder is another: both may be named from here.
+        // Before the directory is another: both may be named from here.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.random(16))!
-        if arguments.action == .launch { LastingRuntime.choose(for: account) }
-        var system = Folders.paths(for: account)
+        if arguments.action == .launch { PersistentRuntime.choose(for: account) }
+        var system = Directories.paths(for: account)
         let images = try imagePrograms(configuration, instance, system)
         let image = images.first
         let (command, executable) =
@@ -69,7 +69,7 @@ struct LaunchPreparation {
         // As the caller, who may have the right to low ports, and before anything is started for nothing.
         let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
         if arguments.action == .launch {
-            try LaunchPreparation.makeFolders(system, account)
+            try LaunchPreparation.makeDirectories(system, account)
             system = try SystemNode.meet(system, account)
         }
         let owner = try owner(configuration, images, executable, instance, system)
@@ -80,7 +80,7 @@ struct LaunchPreparation {
             account: owner.account, paths: owner.paths, identity: owner.identity,
             ownAddress: owner.address, masks: masks, instance: instance,
             executable: executable, sidecar: try programs.own("mesh-sidecar"), environment: [],
-            workingFolder: LaunchPreparation.workingFolder(), handed: handed, joins: arguments.joins,
+            workingDirectory: LaunchPreparation.workingDirectory(), handed: handed, joins: arguments.joins,
             logsToStandardError: arguments.logsToStandardError)
         plan.ownAddress = owner.address.moved(
             to: try WorkloadRange.choose(configuration, in: owner.paths, keeps: arguments.action == .launch))
@@ -90,7 +90,7 @@ struct LaunchPreparation {
             plan.flags = try arguments.overrides.flags(
                 in: configuration.workload.namespace, command: arguments.command, trustDomain: ownDomain)
         } catch { throw LaunchFailure(error) }
-        try plan.addSurroundings(of: image?.image, programs)
+        try plan.addInheritedEnvironment(of: image?.image, programs)
         for (program, prepared) in zip(LaunchPreparation.parts(configuration), images.dropFirst()) {
             try plan.add(program, prepared)
         }
@@ -125,7 +125,7 @@ struct LaunchPreparation {
         let digest = isLaunch ? executable.granted(cache: system.cache) : nil
         let (account, paths) = try SystemLaunch.become(
             name, workload: configuration.workload, executable: digest, system: system, isDry: !isLaunch)
-        if isLaunch { try LaunchPreparation.makeFolders(paths, account) }
+        if isLaunch { try LaunchPreparation.makeDirectories(paths, account) }
         return Owner(
             account: account, paths: paths,
             identity: try begin(configuration, images, instance, paths, account), address: address,
@@ -150,7 +150,7 @@ struct LaunchPreparation {
             } else { try IdentityPlan.choose(configuration.user, account: account) }
         guard arguments.action == .launch else { return identity }
         try beginning.begin(
-            in: try InstanceFolder(instance, in: paths), try programs.own("mesh-sidecar"), identity,
+            in: try InstanceDirectory(instance, in: paths), try programs.own("mesh-sidecar"), identity,
             logs: !arguments.logsToStandardError)
         return identity
     }
@@ -184,7 +184,7 @@ struct LaunchPreparation {
         configuration.programs.filter { $0.hasImage && $0 != configuration.leader }
     }
 
-    /// One of the host's, in the folder in which it is to begin.
+    /// One of the host's, in the directory in which it is to begin.
     private func hostProgram(
         _ configuration: WorkloadConfiguration
     ) throws(LaunchFailure) -> ([SystemText], ExecutableImage) {
@@ -193,9 +193,9 @@ struct LaunchPreparation {
             let sidecar = SystemText(try programs.own("mesh-sidecar"))
             return ([sidecar], ExecutableImage.open(sidecar))
         }
-        let folder = configuration.image.folder
-        if !folder.isEmpty {
-            try checked(chdir(folder), "can't begin in the directory \(folder)") { _ in
+        let directory = configuration.image.directory
+        if !directory.isEmpty {
+            try checked(chdir(directory), "can't begin in the directory \(directory)") { _ in
                 "make it, or name another by the key `folder`"
             }
         }
@@ -203,32 +203,33 @@ struct LaunchPreparation {
         // Of several programs the first one stands for the workload.
         let words = configuration.programs.first?.command ?? configuration.command
         let command = arguments.command.isEmpty ? words.map { SystemText($0) } : givenCommand
-        // Those with a folder of their own are looked for there, once they start.
-        for program in configuration.programs where program.folder == nil {
+        // Those with a directory of their own are looked for there, once they start.
+        for program in configuration.programs where program.directory == nil {
             _ = try LaunchPreparation.findCommand(SystemText(program.command[0]), path)
         }
         return (command, ExecutableImage.open(try LaunchPreparation.findCommand(command[0], path)))
     }
 
-    /// They would be other folders for each who reads them.
-    private static func refuseRelativeFolders() throws(LaunchFailure) {
+    /// They would be other directories for each who reads them.
+    private static func refuseRelativeDirectories() throws(LaunchFailure) {
         for name in ["MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR"] {
-            guard let folder = Folders.environment(name), !folder.hasPrefix("/") else { continue }
+            guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
             throw LaunchFailure(
-                "\(name) is \(folder), which isn't a whole path", fix: "name the directory from / on")
+                "\(name) is \(directory), which isn't a whole path", fix: "name the directory from / on")
         }
     }
 
-    private static func makeFolders(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
-        // The state's first: the runtime folder may lie in it, and what is made on the way is open to read.
-        for (folder, variable) in [
+    private static func makeDirectories(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
+        // The state's first: the runtime directory may lie in it, and what is made on the way is open to read.
+        for (directory, variable) in [
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
-            (paths.instancesFolder, "MESH_RUNTIME_DIR"),
-        ] { try Folders.make(folder, owner: account.userID, setting: variable) }
+            (paths.instancesDirectory, "MESH_RUNTIME_DIR"),
+        ] { try Directories.make(directory, owner: account.userID, setting: variable) }
         // Only what is there is hidden from the program, which would make them itself. Where they can't be made, on a
         // file system that is only read, it can't either.
-        for folder in [paths.config, paths.cache] {
-            try? Folders.make(folder, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
+        for directory in [paths.config, paths.cache] {
+            try? Directories.make(
+                directory, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
         }
     }
 
@@ -253,14 +254,14 @@ struct LaunchPreparation {
 
     /// Listening sockets of a service manager would be a way around the sidecar.
     private static func refuseInheritedListeners() throws(LaunchFailure) {
-        guard let count = Folders.environment("LISTEN_FDS"), count != "0" else { return }
-        if let owner = Folders.environment("LISTEN_PID"), owner != String(getpid()) { return }
+        guard let count = Directories.environment("LISTEN_FDS"), count != "0" else { return }
+        if let owner = Directories.environment("LISTEN_PID"), owner != String(getpid()) { return }
         throw LaunchFailure(
             "LISTEN_FDS=\(count) hands over sockets of the host's network, which a workload can't have",
             fix: "take the socket unit away, and let the program listen itself (--serve)")
     }
 
-    /// Neither its kernel interfaces nor mesh's own folders are there for a workload.
+    /// Neither its kernel interfaces nor mesh's own directories are there for a workload.
     private static func refuseNesting() throws(LaunchFailure) {
         guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isNamed(in: resolver) else {
             return
@@ -278,10 +279,10 @@ struct LaunchPreparation {
         return String(cString: real)
     }
 
-    private static func workingFolder() -> SystemText? {
+    private static func workingDirectory() -> SystemText? {
         guard let path = getcwd(nil, 0) else { return nil }
         defer { free(path) }
-        // The kernel says "(unreachable)" of a folder outside the root.
+        // The kernel says "(unreachable)" of a directory outside the root.
         return path.pointee == CChar(UInt8(ascii: "/")) ? SystemText(path) : nil
     }
 
@@ -300,14 +301,14 @@ struct LaunchPreparation {
 }
 
 extension LaunchPlan {
-    /// What the program finds around it: its environment, its folder, the files that say names.
-    fileprivate mutating func addSurroundings(of image: ImagePlan?, _ programs: Programs)
+    /// What the program finds around it: its environment, its directory, the files that say names.
+    fileprivate mutating func addInheritedEnvironment(of image: ImagePlan?, _ programs: Programs)
         throws(LaunchFailure)
     {
         guard let image else {
             stopSignal = ImageSettings.signalNumber(configuration.image.stopSignal) ?? SIGTERM
-            notify = Folders.environment("NOTIFY_SOCKET").map {
-                NotifyPlan(manager: $0, relay: instanceFolder + "/notify.sock")
+            notify = Directories.environment("NOTIFY_SOCKET").map {
+                NotifyPlan(manager: $0, relay: instanceDirectory + "/notify.sock")
             }
             if let inside = notify?.inside, !masks.hides(inside), inside != notify?.relay {
                 throw LaunchFailure(
@@ -316,8 +317,8 @@ extension LaunchPlan {
             }
             addNameFiles()
             var variables = WorkloadEnvironment(SystemText.environment())
-            if !configuration.image.folder.isEmpty, let workingFolder {
-                variables.set(SystemText(Array("PWD=".utf8) + workingFolder.bytes))
+            if !configuration.image.directory.isEmpty, let workingDirectory {
+                variables.set(SystemText(Array("PWD=".utf8) + workingDirectory.bytes))
             }
             try DevicePlan(configuration.image, programs: programs).extend(&variables, under: [])
             for variable in configuration.image.environment { variables.set(SystemText(variable)) }
@@ -330,7 +331,7 @@ extension LaunchPlan {
         let isAlone = identity.writer == .anybody
         self.image?.rights.isAlone = isAlone
         stopSignal = image.program.stopSignal
-        workingFolder = SystemText(image.program.folder)
+        workingDirectory = SystemText(image.program.directory)
         environment = image.environment(hasState: configuration.hasState)
     }
 
@@ -349,12 +350,13 @@ extension LaunchPlan {
         )
     }
 
-    /// resolv.conf and hosts are written to the instance's folder, and seen at their usual places.
+    /// resolv.conf and hosts are written to the instance's directory, and seen at their usual places.
     fileprivate mutating func addNameFiles() {
         masks.binds.append(
-            MaskPlan.Bind(instanceFolder + "/resolv.conf", at: "/etc/resolv.conf", isReadOnly: true))
-        if Folders.exists("/etc/hosts") {
-            masks.binds.append(MaskPlan.Bind(instanceFolder + "/hosts", at: "/etc/hosts", isReadOnly: true))
+            MaskPlan.Bind(instanceDirectory + "/resolv.conf", at: "/etc/resolv.conf", isReadOnly: true))
+        if Directories.exists("/etc/hosts") {
+            masks.binds.append(
+                MaskPlan.Bind(instanceDirectory + "/hosts", at: "/etc/hosts", isReadOnly: true))
         }
         if let notify {
             masks.binds.append(MaskPlan.Bind(notify.relay, at: notify.inside, isReadOnly: false))

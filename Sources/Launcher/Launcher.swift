@@ -3,9 +3,9 @@
 // Theory of operation
 //
 //   The launcher stays in its caller's namespaces, with one thread, and holds no key. It reads arguments and
-//   config, starts the sidecar (LaunchBeginning.swift), plans the rest while that one loads itself, starts the
+//   config, starts the sidecar (EarlyLaunch.swift), plans the rest while that one loads itself, starts the
 //   node if there is none, forks the builder (see Builder.swift), and then supervises (Supervisor.swift) until
-//   the workload ends, as which it ends itself (Ending.swift).
+//   the workload ends, as which it ends itself (LaunchShutdown.swift).
 //
 //   One thread is a rule of the kernel's: a process of several can't enter a user namespace. Its children
 //   run Swift after fork(2), which is sound for the same reason: no other thread can hold a lock.
@@ -19,24 +19,24 @@ package enum Launcher {
     package static func run() -> Never {
         Descriptors.fillStreams()
         let words = SystemText.arguments.dropFirst()
-        if words.first?.description == InsideIdentities.verb {
-            InsideIdentities.run(Array(words.dropFirst()))
+        if words.first?.description == UserNamespaceIDs.subcommand {
+            UserNamespaceIDs.run(Array(words.dropFirst()))
         }
-        if words.first?.description == LimitSurvey.verb { LimitSurvey.run() }
-        let handed = HandedDescriptors.take()
+        if words.first?.description == LimitSurvey.subcommand { LimitSurvey.run() }
+        let handed = InheritedDescriptors.take()
         let signals = InheritedSignals.takeOver()
         do throws(LaunchFailure) {
             let arguments = try LaunchArguments(
                 parsing: SystemText.arguments.dropFirst().map(\.description))
             try run(arguments, signals, handed)
         } catch {
-            StandardStreams.complain(error.description)
+            StandardStreams.printError(error.description)
             exit(error.exitCode)
         }
     }
 
     private static func run(
-        _ arguments: LaunchArguments, _ signals: InheritedSignals, _ handed: HandedDescriptors
+        _ arguments: LaunchArguments, _ signals: InheritedSignals, _ handed: InheritedDescriptors
     ) throws(LaunchFailure) -> Never {
         switch arguments.action {
         case .help: say(Usage.text)
@@ -56,22 +56,23 @@ package enum Launcher {
         do throws(LaunchFailure) {
             var plan = try preparation.plan(configuration)
             plan.limited = limited
-            guard let folder = preparation.beginning.folder, let sidecar = preparation.beginning.sidecar
+            guard let directory = preparation.beginning.directory, let sidecar = preparation.beginning.sidecar
             else { say(plan.text) }
-            handed.complain(to: plan)
-            supervisor = try supervise(plan, signals, folder, sidecar)
+            handed.warn(to: plan)
+            supervisor = try supervise(plan, signals, directory, sidecar)
         } catch {
             preparation.beginning.abandon()
             throw error
         }
-        Ending(supervisor: supervisor).end(supervisor.run())
+        LaunchShutdown(supervisor: supervisor).end(supervisor.run())
     }
 
     private static func supervise(
-        _ planned: LaunchPlan, _ signals: InheritedSignals, _ folder: InstanceFolder, _ first: FirstSidecar
+        _ planned: LaunchPlan, _ signals: InheritedSignals, _ directory: InstanceDirectory,
+        _ first: FirstSidecar
     ) throws(LaunchFailure) -> Supervisor {
         var plan = planned
-        try folder.fill(plan)
+        try directory.fill(plan)
         do throws(LaunchFailure) {
             try plan.image?.changes.start()
             for part in plan.parts { try part.image.changes.startBeside() }
@@ -79,12 +80,12 @@ package enum Launcher {
             plan.output = log?.writers ?? []
             plan.digest = plan.digest ?? plan.executable.granted(cache: plan.paths.cache)
             let sidecar = SidecarSupervision(
-                plan: plan, first: first, log: plan.logsToStandardError ? nil : folder.log,
+                plan: plan, first: first, log: plan.logsToStandardError ? nil : directory.log,
                 digest: plan.digest)
             RootLimits.raise(for: plan)
-            let launched = try Launched(plan, signals, folder, first, log)
+            let launched = try Launched(plan, signals, directory, first, log)
             return Supervisor(
-                launched, plan: plan, signals: signals, folder: folder, sidecar: sidecar, log: log)
+                launched, plan: plan, signals: signals, directory: directory, sidecar: sidecar, log: log)
         } catch {
             plan.image?.changes.finish(in: first.userNamespace)
             throw error
@@ -109,13 +110,18 @@ struct Launched {
     let docker: DockerSocket?
 
     init(
-        _ plan: LaunchPlan, _ inherited: InheritedSignals, _ folder: InstanceFolder, _ sidecar: FirstSidecar,
+        _ plan: LaunchPlan, _ inherited: InheritedSignals, _ directory: InstanceDirectory,
+        _ sidecar: FirstSidecar,
         _ log: OutputLog?
     ) throws(LaunchFailure) {
         signals = try InheritedSignals.descriptor()
         docker = try DockerSocket(plan)
         if plan.configuration.isGateway {
-            (builder, builderChannel, initChannel, start, notify) = (0, -1, -1, -1, nil)
+            builder = 0
+            builderChannel = -1
+            initChannel = -1
+            start = -1
+            notify = nil
             for descriptor in plan.handed + plan.output { close(descriptor) }
             return
         }
@@ -132,7 +138,7 @@ struct Launched {
             plan: plan, signals: inherited, channel: buildersEnd, userNamespace: sidecar.userNamespace,
             initChannel: initsEnd, initStart: start[0],
             foreign: [
-                builderChannel, initChannel, sidecar.control, start[1], signals, folder.orders.listener,
+                builderChannel, initChannel, sidecar.control, start[1], signals, directory.orders.listener,
             ]
                 + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []))

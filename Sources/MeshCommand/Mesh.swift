@@ -1,4 +1,4 @@
-// The operator's command: one verb a file, in a folder a noun.
+// The operator's command: one file for each subcommand, and one directory for each group.
 
 import Agent
 import ArgumentParser
@@ -13,21 +13,21 @@ import Workloads
 
 /// The process of the `mesh` command.
 package enum MeshProcess {
-    /// Runs the verb that the arguments name, and ends the process.
+    /// Runs the command that the arguments name, and ends the process.
     package static func run() -> Never {
         Notices.deliver(to: StandardError.write, during: dispatch)
     }
 
     private static func dispatch() -> Never {
-        if CommandLine.arguments.dropFirst().first == StateRelayProgram.verb {
+        if CommandLine.arguments.dropFirst().first == StateRelayProgram.subcommand {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
         }
-        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageHost.verb {
+        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageHost.subcommand {
             BlobServer.run(CommandLine.arguments[2])
         }
         DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.verb]) { AlertDelivery.run() }
-        if CommandLine.arguments.dropFirst().first == DeviceEdits.verb {
+        if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.subcommand]) { AlertDelivery.run() }
+        if CommandLine.arguments.dropFirst().first == DeviceEdits.subcommand {
             DeviceCatalog.run(Array(CommandLine.arguments.dropFirst(2)))
         }
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
@@ -38,13 +38,13 @@ package enum MeshProcess {
                 try StandardOutput.write(Array(list.utf8))
                 exit(0)
             }
-            if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
+            if let failure = UnknownCommand.failure(CommandLine.arguments.dropFirst()) { throw failure }
             var command = try Mesh.parseAsRoot()
             try command.run()
             exit(0)
-        } catch let complaint as Complaint {
-            StandardError.write("mesh: \(complaint)\n")
-            exit(complaint.exitCode)
+        } catch let failure as CommandError {
+            StandardError.write("mesh: \(failure)\n")
+            exit(failure.exitCode)
         } catch let failure as ConfigurationFailure {
             StandardError.write("\(failure)\n")
             exit(2)
@@ -71,12 +71,13 @@ struct Mesh: ParsableCommand {
         subcommands: [
             Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,
             Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,
-            HostsNoun.self, PolicyNoun.self, StateNoun.self, ImageNoun.self, VolumeNoun.self,
-            Top.self, Page.self, History.self, AlertsNoun.self, Metrics.self, RecordsNoun.self,
-            BundleVerb.self, Version.self,
-            Flows.self, Edges.self, Explain.self, Ping.self, Forward.self, SiteNoun.self, Tap.self,
-            Trace.self, Whois.self, DrillNoun.self,
-            Upgrade.self, Eject.self, Config.self, Reload.self, Shutdown.self, Trust.self, IdentityNoun.self,
-            NodeNoun.self, Completion.self,
+            HostsCommand.self, PolicyCommand.self, StateCommand.self, ImageCommand.self, VolumeCommand.self,
+            Top.self, Page.self, History.self, AlertsCommand.self, Metrics.self, RecordsCommand.self,
+            BundleCommand.self, Version.self,
+            Flows.self, Edges.self, Explain.self, Ping.self, Forward.self, SiteCommand.self, Tap.self,
+            Trace.self, Whois.self, DrillCommand.self,
+            Upgrade.self, Eject.self, Config.self, Reload.self, Shutdown.self, Trust.self,
+            IdentityCommand.self,
+            NodeCommand.self, Completion.self,
         ] + CommandList.olderSpellings)
 }

@@ -7,7 +7,7 @@ import HostSupport
 import Identity
 import Workloads
 
-struct Reload: Verb {
+struct Reload: Command {
     static let configuration = CommandConfiguration(
         commandName: "reload", abstract: "Apply a changed config file to a running workload.",
         discussion: """
@@ -35,7 +35,7 @@ struct Reload: Verb {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let instances = try instances()
         // All are compiled before the first is told: a wrong file must not reach half of them.
         var bodies: [[UInt8]] = []
@@ -65,14 +65,14 @@ struct Reload: Verb {
 
     /// A service manager knows the file, and not what the workload in it is called.
     private func instances() throws -> [Instance] {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         guard workload.hasPrefix("/") else { return try Instance.named(workload, in: paths) }
         let real = realpath(workload, nil)
         defer { free(real) }
         let path = real.map { String(cString: $0) } ?? workload
         let found = try Instance.all(in: paths).filter { (try? Reload.path(of: $0)) == path }
         guard !found.isEmpty else {
-            throw Complaint("no workload runs that was started with \(workload)", fix: "see mesh status")
+            throw CommandError("no workload runs that was started with \(workload)", fix: "see mesh status")
         }
         return found
     }
@@ -80,17 +80,19 @@ struct Reload: Verb {
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
         let path = try file ?? Reload.path(of: instance)
         // `mesh apply` names the runner's copy itself, once that is the new one.
-        if !workload.hasPrefix("/"), path.hasPrefix(options.place.paths.keptFolder + "/") {
+        if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
             let name = try WorkloadName(argument: instance.workload)
-            throw Complaint(
+            throw CommandError(
                 "\(instance.workload) is managed by mesh apply",
-                fix: "use mesh apply \(WorkloadSpec.kept(name, in: options.place.paths)?.source ?? "FILE")")
+                fix:
+                    "use mesh apply \(WorkloadSpec.kept(name, in: options.directories.paths)?.source ?? "FILE")"
+            )
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)
         // A file that is named here must be the workload's own. The one that it was started with is, even
         // where --name gave the workload another name than the file does.
         guard file == nil || compiled.configuration.workload.description == instance.workload else {
-            throw Complaint(
+            throw CommandError(
                 "\(path) is the configuration of \(compiled.configuration.workload), not of \(instance.workload)",
                 fix: "give the workload's own file by --config", exitCode: 2)
         }
@@ -99,27 +101,27 @@ struct Reload: Verb {
         flags.extend(&merged)
         if flags.givesCommand, let running = instance.configuration { merged.command = running.command }
         if let contradiction = merged.contradictions().first {
-            throw Complaint(
+            throw CommandError(
                 "\(path), with the flags that \(instance.workload) was started with: \(contradiction.error.what)",
                 fix: contradiction.error.fix, exitCode: 2)
         }
         return merged
     }
 
-    private static func path(of instance: Instance) throws(Complaint) -> String {
+    private static func path(of instance: Instance) throws(CommandError) -> String {
         let answer: AdminAnswer
         switch AdminClient.ask(instance.socket, .get("/config")) {
         case .success(let success): answer = success
         case .failure(let failure):
-            throw Complaint(
+            throw CommandError(
                 "\(instance.workload) (\(instance.label)) \(failure.description)", fix: "see mesh status")
         }
         guard let path = answer.json?["config_path"].text else {
-            throw Complaint(
+            throw CommandError(
                 "\(instance.workload) was started without a config file", fix: "give one by --config FILE")
         }
         guard path.hasPrefix("/") else {
-            throw Complaint(
+            throw CommandError(
                 "the config file of \(instance.workload), \(path), is relative to a directory that isn't known",
                 fix: "give it by --config FILE")
         }

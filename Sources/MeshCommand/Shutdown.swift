@@ -3,7 +3,7 @@ import Deployments
 import HostClient
 import HostSupport
 
-struct Shutdown: Verb {
+struct Shutdown: Command {
     static let configuration = CommandConfiguration(
         commandName: "shutdown",
         abstract: "End a workload: its program is told to stop, and its sidecar follows.",
@@ -14,8 +14,8 @@ struct Shutdown: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let instances = try Instance.named(workload, in: options.place.paths)
+    func answer() throws -> CommandOutput {
+        let instances = try Instance.named(workload, in: options.directories.paths)
         let results = AdminClient.ask(instances.map { ($0.socket, .post("/shutdown")) })
         var outcomes = Outcomes(json: options.json)
         for (instance, result) in zip(instances, results) {

@@ -6,7 +6,7 @@ import Inspection
 import Primitives
 import Workloads
 
-struct Status: Verb {
+struct Status: Command {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show this host's running workloads and their state.",
         discussion: """
@@ -24,29 +24,29 @@ struct Status: Verb {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         if let answer = try elsewhere(paths) { return answer }
         let instances =
-            try workload.map { (name) throws(Complaint) in try Instance.named(name, in: paths) }
+            try workload.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
         let exitCode: Int32 = instances.allSatisfy(\.isReady) ? 0 : 1
         let host = HostFigures(paths)
         if options.json {
             let list = StatusReport.json(instances, host)
-            return Answer(text: "\(JSON.object(["instances": list]))\n", exitCode: exitCode)
+            return CommandOutput(text: "\(JSON.object(["instances": list]))\n", exitCode: exitCode)
         }
         guard !instances.isEmpty else {
-            return Answer(
+            return CommandOutput(
                 text: "No workload runs in \(paths.runtime). Start one with mesh-launch.\n"
                     + host.troubleLines)
         }
-        return Answer(
+        return CommandOutput(
             text: StatusReport.text(instances, host, isDetailed: workload != nil), exitCode: exitCode)
     }
 
     /// Nil where the answer is this host's.
-    private func elsewhere(_ paths: MeshPaths) throws -> Answer? {
+    private func elsewhere(_ paths: MeshPaths) throws -> CommandOutput? {
         guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainView(hosts.value, paths, about: workload)
@@ -56,13 +56,13 @@ struct Status: Verb {
         guard !reports.isEmpty else {
             view.tellWarning()
             if view.includesOwn { return nil }
-            throw Complaint("\(hosts.host ?? "") shows no such instance", fix: "see mesh ps")
+            throw CommandError("\(hosts.host ?? "") shows no such instance", fix: "see mesh ps")
         }
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })
         let texts = reports.map { Table.visibleLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
         return view.completing(
-            Answer(
+            CommandOutput(
                 text: options.json ? "\(JSON.object(["instances": list]))\n" : texts.joined(separator: "\n"),
                 exitCode: reports.allSatisfy { $0.report["ready"].bool == true } ? 0 : 1))
     }
@@ -72,9 +72,10 @@ extension CompletionKind {
     /// The workloads that run in the caller's own mesh.
     static var workloads: CompletionKind {
         .custom { _, _, _ in
-            let folder = MeshPaths.current().instancesFolder
-            let names = entries(of: folder).compactMap { entry -> String? in
-                Instance(folder: folder + "/" + entry, status: .failure(.gone)).configuration?.workload.name
+            let directory = MeshPaths.current().instancesDirectory
+            let names = entries(of: directory).compactMap { entry -> String? in
+                Instance(directory: directory + "/" + entry, status: .failure(.gone)).configuration?.workload
+                    .name
             }
             return Set(names).sorted()
         }

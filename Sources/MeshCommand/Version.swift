@@ -2,13 +2,13 @@ import ArgumentParser
 import HostSupport
 import Primitives
 
-struct Version: Verb {
+struct Version: Command {
     static let configuration = CommandConfiguration(commandName: "version", abstract: "Print the version.")
 
     @Flag(help: "Answer in JSON.") var json = false
 
-    func answer() -> Answer {
-        Answer(
+    func answer() -> CommandOutput {
+        CommandOutput(
             text: json
                 ? "\(JSON.object(["version": .text(Release.version)]))\n" : "mesh \(Release.version)\n")
     }

@@ -5,7 +5,7 @@ import Identity
 import Inspection
 import Workloads
 
-struct Whois: Verb {
+struct Whois: Command {
     static let configuration = CommandConfiguration(
         commandName: "whois", abstract: "Name the workload behind an address or a flow.",
         discussion: """
@@ -26,13 +26,13 @@ struct Whois: Verb {
     /// Programs log addresses with their ports.
     private var subject: String { NetworkLiteral.isAddress(given) ? given : Whois.host(given) ?? given }
 
-    func answer() throws -> Answer {
-        let instances = try Instance.all(in: options.place.paths)
+    func answer() throws -> CommandOutput {
+        let instances = try Instance.all(in: options.directories.paths)
         let isAddress = NetworkLiteral.isAddress(subject)
         let isFlow =
             (4...32).contains(subject.utf8.count) && subject.allSatisfy { $0.isASCII && $0.isHexDigit }
         guard isAddress || isFlow else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(subject)\" is neither an address nor the id of a flow",
                 fix: "give an address such as 10.198.3.4, or 4 to 32 hexadecimal digits", exitCode: 64)
         }
@@ -40,16 +40,16 @@ struct Whois: Verb {
         if found.isEmpty, isFlow { found = endedFlows() }
         if options.json {
             let list = JSON.list(found.map(\.json))
-            return Answer(text: "\(JSON.object(["found": list]))\n", exitCode: found.isEmpty ? 1 : 0)
+            return CommandOutput(text: "\(JSON.object(["found": list]))\n", exitCode: found.isEmpty ? 1 : 0)
         }
         guard !found.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "no sidecar that runs here knows \(subject)",
                 fix: isAddress
                     ? "see mesh status NAME for the addresses in use"
                     : "no record here tells of it either; see mesh flows --ended")
         }
-        return Answer(text: found.map { $0.line + "\n" }.joined())
+        return CommandOutput(text: found.map { $0.line + "\n" }.joined())
     }
 
     private typealias Finding = (line: String, json: JSON)
@@ -111,7 +111,7 @@ struct Whois: Verb {
     private func endedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]
-        _ = Array(StoredRecords.all(in: options.place.paths).reversed()).forEachLine { file, line in
+        _ = Array(StoredRecords.all(in: options.directories.paths).reversed()).forEachLine { file, line in
             guard wanted.withUnsafeBytes({ line.index(of: $0) }) != nil, last.count < Whois.flowsMaximum,
                 let flow = JSON(parsing: Array(line)).map(Flow.init)
             else { return }

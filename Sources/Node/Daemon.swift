@@ -7,7 +7,7 @@
 //   which makes the local domain while this process starts its event loop.
 //
 //   Two threads. The first one waits for signals and for the ends of processes (ProcessWatch), starts
-//   the issuer anew when it dies, and hands everything else to the event loop, which owns the topic
+//   the issuer again when it dies, and hands everything else to the event loop, which owns the topic
 //   table. The process ends by `exit` on either; the kernel closes what is open, drops the lock and
 //   ends the issuer.
 
@@ -25,22 +25,22 @@ enum Daemon {
     static func run(isForeground: Bool) -> Int32 {
         let paths = MeshPaths.current()
         do {
-            guard case .claimed(let folder) = try RuntimeFolder.claim(paths) else { return 0 }
-            try serve(folder, isForeground: isForeground)
+            guard case .claimed(let directory) = try RuntimeDirectory.claim(paths) else { return 0 }
+            try serve(directory, isForeground: isForeground)
             return 0
         } catch {
-            NodeProgram.complain("\(error)")
+            NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
     }
 
     /// Returns only by an error: the process ends where it decides to.
-    private static func serve(_ folder: RuntimeFolder, isForeground: Bool) throws(FileError) {
-        let paths = folder.paths
+    private static func serve(_ directory: RuntimeDirectory, isForeground: Bool) throws(FileError) {
+        let paths = directory.paths
         let watch = try ProcessWatch(signals: [SIGTERM, SIGINT, SIGHUP])
         let sockets = NodeSockets(
-            topics: try folder.listen(at: paths.topicsSocket),
-            issuer: try folder.listen(at: paths.issuerSocket))
+            topics: try directory.listen(at: paths.topicsSocket),
+            issuer: try directory.listen(at: paths.issuerSocket))
         try Directory.makePrivate(paths.state)
         let issuerLog = try LogPipe()
         var issuer = IssuerProcess(listener: sockets.issuer, logPipe: issuerLog.writer)
@@ -49,14 +49,14 @@ enum Daemon {
         if !isForeground { try leaveTerminal(log: paths.nodeLog) }
         let logger = Logger.lines(
             "mesh-node", level: .info, rotating: isForeground ? nil : paths.nodeLog)
-        logger.info("node \(getpid()) serves \(paths.nodeFolder)")
+        logger.info("node \(getpid()) serves \(paths.nodeDirectory)")
         for failure in Confinement.enterAsNode() {
             logger.critical("less confined than it should be: can't \(failure)")
         }
 
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         let server = TopicServer.start(
-            folder, sockets, watch: watch, logger: logger, issuerLog: issuerLog.reader, on: eventLoop)
+            directory, sockets, watch: watch, logger: logger, issuerLog: issuerLog.reader, on: eventLoop)
         let configuration = NodeConfigurationFile.load(paths)
         eventLoop.execute { server.value.meet(configuration) }
         attend(watch, server, issuer: issuer, paths, on: eventLoop, logger)
@@ -91,7 +91,7 @@ enum Daemon {
         }
     }
 
-    /// Nobody's terminal or folder is held by a process that outlives whoever started it. Standard error
+    /// Nobody's terminal or directory is held by a process that outlives whoever started it. Standard error
     /// becomes the log, and so holds what the Swift runtime says of a crash, too.
     private static func leaveTerminal(log path: String) throws(FileError) {
         let null = open("/dev/null", O_RDWR | O_CLOEXEC)

@@ -19,13 +19,13 @@ package enum NodeProgram {
             print(usage)
             return 0
         case let other:
-            complain("unknown arguments: \(other.joined(separator: " "))\n\(usage)")
+            printError("unknown arguments: \(other.joined(separator: " "))\n\(usage)")
             return failure
         }
     }
 
     /// One message to whoever started this process, as long as there is somebody.
-    static func complain(_ text: String) { say("mesh-node: \(text)") }
+    static func printError(_ text: String) { say("mesh-node: \(text)") }
 
     /// A line on standard error, which is the node's log for its issuer.
     static func say(_ text: String) {

@@ -16,7 +16,9 @@ package struct HostTopics: Hashable, Sendable {
     package init(_ topics: some Sequence<TopicID>) {
         self.init()
         for topic in topics {
-            for place in HostTopics.places(of: topic) { words[place / 64] |= 1 << UInt64(place % 64) }
+            for position in HostTopics.positions(of: topic) {
+                words[position / 64] |= 1 << UInt64(position % 64)
+            }
         }
     }
 
@@ -25,7 +27,7 @@ package struct HostTopics: Hashable, Sendable {
     private init(words: [UInt64]) { self.words = words }
 
     package func contains(_ topic: TopicID) -> Bool {
-        HostTopics.places(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
+        HostTopics.positions(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
     }
 
     package func isSuperset(of other: HostTopics) -> Bool {
@@ -39,7 +41,7 @@ package struct HostTopics: Hashable, Sendable {
     private static let wordCount = 16
 
     /// Two bytes of the id for each.
-    private static func places(of topic: TopicID) -> [Int] {
+    private static func positions(of topic: TopicID) -> [Int] {
         (0..<4).map { (Int(topic.bytes[2 * $0]) << 8 | Int(topic.bytes[2 * $0 + 1])) % (wordCount * 64) }
     }
 }

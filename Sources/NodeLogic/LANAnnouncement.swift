@@ -16,7 +16,8 @@ package struct LANAnnouncement: Hashable, Sendable {
 
     package init(announcement: [UInt8], chain: CertificateChain) {
         self.announcement = announcement
-        (leaf, issuer) = (chain.leaf.encoded, chain.issuer.encoded)
+        leaf = chain.leaf.encoded
+        issuer = chain.issuer.encoded
     }
 
     /// - Parameter salt: 16 fresh bytes.
@@ -31,7 +32,8 @@ package struct LANAnnouncement: Hashable, Sendable {
 
     /// Nil for a datagram of anybody else's.
     package init?(opening datagram: [UInt8], under key: DiscoveryKey) {
-        guard datagram.count <= Limits.greetingBytesMaximum, datagram.count > LANAnnouncement.saltBytes else {
+        guard datagram.count <= Limits.lanAnnouncementBytesMaximum, datagram.count > LANAnnouncement.saltBytes
+        else {
             return nil
         }
         let cipher = LANAnnouncement.cipher(key, Array(datagram.prefix(LANAnnouncement.saltBytes)))
@@ -43,7 +45,9 @@ package struct LANAnnouncement: Hashable, Sendable {
             let leaf = try? fields.bytes(1, "leaf", maximum: Limits.certificateBytesMaximum),
             let issuer = try? fields.bytes(2, "issuer", maximum: Limits.certificateBytesMaximum)
         else { return nil }
-        (self.announcement, self.leaf, self.issuer) = (announcement, leaf, issuer)
+        self.announcement = announcement
+        self.leaf = leaf
+        self.issuer = issuer
     }
 
     package static let saltBytes = 16
@@ -56,5 +60,5 @@ package struct LANAnnouncement: Hashable, Sendable {
 
 extension Limits {
     /// An announcement and two certificates, with what is around them.
-    package static let greetingBytesMaximum = 2_720
+    package static let lanAnnouncementBytesMaximum = 2_720
 }

@@ -1,22 +1,22 @@
-// Whom this node meets: which addresses it dials, and when; which connections it gives up; when it greets those nearby.
+// Whom this node meets: which addresses it dials, and when; which connections it gives up; when it announces itself to those nearby.
 //
 // Theory of operation
 //
 //   seeds ────────────────────────┐
 //   hosts that were met, or heard ┼─▶ candidates ──▶ dial ──▶ met ──▶ parted ──▶ (a pause) ──▶ dial
-//   of, also by greetings         │       │                                          ▲
+//   of, also by LAN announcements         │       │                                          ▲
 //   found on the internet ────────┘       │                                          │
 //                                         └── wanted by nobody any more ──▶ drop     └── doubles up to a limit, and is
 //                                                                                        short again after a meeting
 //
 //   Of a host that isn't connected all places are dialled, one soon after the other, and by one of two hosts sooner
 //   than by the other. Once it is connected, by whichever side, the rest is dropped. While one is missing, this host
-//   greets its local network: both may have moved.
+//   announces itself on its local network: both may have moved.
 //
-//   Beyond some 20 hosts these are a few that are chosen by chance (FewNeighbours), and not all. Seeds are then wanted while
+//   Beyond some 20 hosts these are a few that are chosen by chance (NeighbourSelection), and not all. Seeds are then wanted while
 //   there are few others: else all would lean on them.
 //
-//   The shell dials, listens and greets, and says what came of it; it never decides whether to try again.
+//   The shell dials, listens and announces, and says what came of it; it never decides whether to try again.
 
 import Identity
 import Overlay
@@ -34,7 +34,7 @@ package struct Neighbourhood: Sendable {
         /// Close this connection.
         case part(Link, because: String)
         /// Say on the local network where this host is.
-        case greet
+        case announceOnLAN
         /// A problem that this address didn't have before.
         case tell(String, problem: String)
     }
@@ -43,7 +43,7 @@ package struct Neighbourhood: Sendable {
 
     private enum Timer: Hashable {
         case dial(String)
-        case greeting
+        case lanAnnouncement
         case review
     }
 
@@ -73,17 +73,17 @@ package struct Neighbourhood: Sendable {
     private var hosts: [KnownHost] = []
     private var ownName = ""
     private var missing: Set<String> = []
-    private var ownPlaces: [Endpoint] = []
+    private var ownEndpoints: [Endpoint] = []
     private var seeds: [String] = []
     /// It has neighbours enough in a large domain.
     private var needsNoSeeds = false
     private var seeksHosts = false
-    private var greets = false
-    private var greetingPause = Limits.greetingPause
-    private var few: FewNeighbours
+    private var announcesOnLAN = false
+    private var lanDiscoveryPause = Limits.lanDiscoveryPause
+    private var few: NeighbourSelection
 
     /// - Parameter chance: any number, by which hosts of a large domain choose different neighbours.
-    package init(chance: UInt64 = 0) { few = FewNeighbours(chance: chance) }
+    package init(chance: UInt64 = 0) { few = NeighbourSelection(chance: chance) }
 
     /// When `passTime` wants to be called next.
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
@@ -107,7 +107,7 @@ package struct Neighbourhood: Sendable {
 
     package mutating func follow(_ configuration: NodeConfiguration, at now: MonotonicTime) -> [Effect] {
         seeksHosts = configuration.discovers(by: .hosts)
-        greets = configuration.discovers(by: .lan)
+        announcesOnLAN = configuration.discovers(by: .lan)
         seeds = configuration.otherSeeds
         return seek(at: now)
     }
@@ -121,10 +121,10 @@ package struct Neighbourhood: Sendable {
 
     /// Where this host is now, and where its node is called.
     package mutating func stand(
-        at addresses: Set<IPAddress>, called places: [Endpoint], at now: MonotonicTime
+        at addresses: Set<IPAddress>, called endpoints: [Endpoint], at now: MonotonicTime
     ) -> [Effect] {
-        if places != ownPlaces { greetingPause = Limits.greetingPause }
-        ownPlaces = places
+        if endpoints != ownEndpoints { lanDiscoveryPause = Limits.lanDiscoveryPause }
+        ownEndpoints = endpoints
         // By an address that is gone nothing is said any more, which would be noticed late.
         let lost = links.filter { link in
             link.value.own.map { !$0.isNear && !addresses.contains($0) } ?? false
@@ -136,7 +136,7 @@ package struct Neighbourhood: Sendable {
 
     /// These were found on the internet, where anybody may leave addresses; no others are dialled for that reason.
     package mutating func find(_ addresses: [String], at now: MonotonicTime) -> [Effect] {
-        let own = Set(ownPlaces.map { "\($0)" })
+        let own = Set(ownEndpoints.map { "\($0)" })
         return want(addresses.filter { !own.contains($0) }.map { ($0, now) }, from: .internet)
     }
 
@@ -155,15 +155,15 @@ package struct Neighbourhood: Sendable {
         for host in hosts
         where seeksHosts && chosen?.contains(host.name) != false && !few.avoids(host.name, at: now) {
             // One that is connected already stays so by the address that it has.
-            let places = host.endpoints.filter { !ownPlaces.contains($0) && !$0.address.isLoopback }
+            let endpoints = host.endpoints.filter { !ownEndpoints.contains($0) && !$0.address.isLoopback }
             // Of two that look for each other one is ahead, and one connection is enough.
             let turn: UInt64 = ownName < host.name ? 0 : 1
-            for (index, address) in (linked[host.name] ?? places.map { "\($0)" }).enumerated() {
+            for (index, address) in (linked[host.name] ?? endpoints.map { "\($0)" }).enumerated() {
                 addresses.append((address, now + Limits.nextPlaceDelay * (UInt64(index) + turn)))
             }
         }
         noteMissing((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
-        // First of all what is wanted anew, so that a connection that both want isn't given up.
+        // First of all what is newly wanted, so that a connection that both want isn't given up.
         let effects = want(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
         reviewSeeds(isLarge: chosen != nil)
         return effects + want(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
@@ -178,14 +178,14 @@ package struct Neighbourhood: Sendable {
 
     private mutating func noteMissing(_ names: Set<String>, at now: MonotonicTime) {
         if !names.isSubset(of: missing) {
-            greetingPause = Limits.greetingPause
-            timers.remove(.greeting)
+            lanDiscoveryPause = Limits.lanDiscoveryPause
+            timers.remove(.lanAnnouncement)
         }
         missing = names
-        if !greets || names.isEmpty {
-            timers.remove(.greeting)
-        } else if timers[.greeting] == nil {
-            timers.set(.greeting, at: now + greetingPause)
+        if !announcesOnLAN || names.isEmpty {
+            timers.remove(.lanAnnouncement)
+        } else if timers[.lanAnnouncement] == nil {
+            timers.set(.lanAnnouncement, at: now + lanDiscoveryPause)
         }
     }
 
@@ -277,10 +277,10 @@ package struct Neighbourhood: Sendable {
             case .dial(let address):
                 candidates[address]?.isBusy = true
                 effects.append(.dial(address))
-            case .greeting:
-                effects.append(.greet)
-                greetingPause = min(greetingPause * 2, Limits.greetingPauseMaximum)
-                timers.set(.greeting, at: now + greetingPause)
+            case .lanAnnouncement:
+                effects.append(.announceOnLAN)
+                lanDiscoveryPause = min(lanDiscoveryPause * 2, Limits.lanDiscoveryPauseMaximum)
+                timers.set(.lanAnnouncement, at: now + lanDiscoveryPause)
             case .review: effects += seek(at: now)
             }
         }
@@ -295,8 +295,8 @@ extension IPAddress {
 
 extension Limits {
     /// Between the first dials to several places of one host.
-    static let nextPlaceDelay = MonotonicTime.Span.milliseconds(300)
-    /// Between greetings while a host is missing; doubled each time.
-    static let greetingPause = MonotonicTime.Span.seconds(2)
-    static let greetingPauseMaximum = MonotonicTime.Span.seconds(60)
+    static let nextPlaceDelay = MonotonicTime.Duration.milliseconds(300)
+    /// Between LAN announcements while a host is missing; doubled each time.
+    static let lanDiscoveryPause = MonotonicTime.Duration.seconds(2)
+    static let lanDiscoveryPauseMaximum = MonotonicTime.Duration.seconds(60)
 }

@@ -19,7 +19,7 @@ extension TopicTable {
     struct Absences: Sendable {
         /// Former neighbours, and when each is tried.
         var sought: [String: MonotonicTime] = [:]
-        /// The last words of hosts that this one can't find.
+        /// The last output of hosts that this one can't find.
         var missed: [String: UpdateID] = [:]
         /// By such a word, the hosts that miss its speaker.
         var witnesses: [UpdateID: Set<String>] = [:]
@@ -31,7 +31,7 @@ extension TopicTable {
     /// Whether more hosts are here than are all connected.
     var isLarge: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
 
-    /// Its last one: what its node has said before it began anew may still be held, too.
+    /// Its last one: what its node has said before it began again may still be held, too.
     private func word(of host: String) -> AnnouncementStore.Entry? {
         store?.hostAnnouncements.filter { $0.announcement.identity.subject == .host(host) }
             .max { $0.expires < $1.expires }
@@ -39,7 +39,7 @@ extension TopicTable {
 
     /// The last connection with it has ended, whoever ended it.
     mutating func seek(_ host: String, at now: MonotonicTime) {
-        absences.sought[host] = now + Limits.hostReturnSpan
+        absences.sought[host] = now + Limits.hostReturnDuration
     }
 
     mutating func absenceDeadline(at now: MonotonicTime, effects: inout [Effect]) {
@@ -78,7 +78,7 @@ extension TopicTable {
             if word.announcement.identity != ownHost {
                 testify(host, misses: word)
             } else if let said = listening.said, absences.nextAnswer <= now.monotonic {
-                absences.nextAnswer = now.monotonic + Limits.hostAnswerSpan
+                absences.nextAnswer = now.monotonic + Limits.hostAnswerTimeout
                 effects.append(.listen(said))
             }
         }
@@ -98,7 +98,7 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// Of the announcement's extensions: ids of other hosts' last words.
+    /// Of the announcement's extensions: ids of other hosts' last output.
     package static let missedKey = "missed"
 
     static func missed(by host: Announcement) -> Set<UpdateID> {
@@ -109,10 +109,10 @@ extension KnownHost {
 
 extension Limits {
     /// What a node that was connected has to come back, before anybody misses its host.
-    static let hostReturnSpan = MonotonicTime.Span.seconds(5)
+    static let hostReturnDuration = MonotonicTime.Duration.seconds(5)
     /// Hosts that one host can miss at once, and how many have to miss one.
     static let missedHostsMaximum = 8
     static let hostWitnesses = 2
     /// Between answers of a host that others miss.
-    static let hostAnswerSpan = MonotonicTime.Span.seconds(30)
+    static let hostAnswerTimeout = MonotonicTime.Duration.seconds(30)
 }

@@ -20,16 +20,16 @@ extension TopicTable {
         ownHost = announcement.identity
         let topics = HostTopics(of: announcement)
         listening.said = topics
-        news.listened = news.listened.union(topics)
+        updates.listened = updates.listened.union(topics)
         saw(announcement, at: now, effects: &effects)
         reviewTopics(at: now.monotonic, effects: &effects)
         tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
-    /// Believed by its signatures, as what a neighbour says is. Strangers' noise isn't logged.
-    mutating func greeted(_ greeting: LANAnnouncement, at now: Now, effects: inout [Effect]) {
-        guard (try? store?.admit(leaf: greeting.leaf, issuer: greeting.issuer, at: now)) != nil,
-            case .stored(let announcement)? = store?.accept(greeting.announcement, at: now)
+    /// Believed by its signatures, as what a neighbour says is. Unauthenticated peers' noise isn't logged.
+    mutating func discovered(_ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]) {
+        guard (try? store?.admit(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now)) != nil,
+            case .stored(let announcement)? = store?.accept(lanAnnouncement.announcement, at: now)
         else { return }
         saw(announcement, at: now, effects: &effects)
         tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
@@ -176,5 +176,5 @@ extension KnownHost {
 
 extension Endpoint {
     /// In the announcement of a host where nobody can connect.
-    package static let nowhere = Endpoint(IPAddress(v4: 0), InvitationCode.Place.usualPort)
+    package static let nowhere = Endpoint(IPAddress(v4: 0), JoinToken.Address.usualPort)
 }

@@ -60,7 +60,7 @@ extension TopicTable {
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
             let topics = HostTopics(of: entry.announcement)
             if linked.contains(name) {
-                // One that began anew may still have the announcement of its last run.
+                // One that began again may still have the announcement of its last run.
                 listeners.neighbours[name] = listeners.neighbours[name]?.union(topics) ?? topics
             } else {
                 listeners.others = listeners.others.union(topics)
@@ -82,7 +82,7 @@ extension TopicTable {
     mutating func noteSilence(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime) {
         guard let host, listeners.neighbours[host] == nil else { return }
         listening.heard[host] = Listening.Heard(instance: nil, topics: .everything)
-        listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceSpan
+        listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceTimeout
     }
 
     /// A host has said what it listens to: what stands on topics that are new to it goes its way.
@@ -97,7 +97,7 @@ extension TopicTable {
         let own = neighbours.filter { $0.value.host == name }.keys
         // Others have had it with the rest of what is held by all.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
-            !news.isSparing || isToldAll($0)
+            !updates.isSparing || isToldAll($0)
         }.sorted { $0.number < $1.number }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
@@ -113,7 +113,7 @@ extension TopicTable {
     private func wanted(at now: MonotonicTime) -> HostTopics {
         let known = listeners(at: now).neighbours
         let speaksForOthers = neighbours.values.contains { neighbour in
-            neighbour.came + Limits.hostSilenceSpan <= now && neighbour.host.flatMap { known[$0] } == nil
+            neighbour.came + Limits.hostSilenceTimeout <= now && neighbour.host.flatMap { known[$0] } == nil
         }
         return speaksForOthers ? .everything : HostTopics(subscribers.keys)
     }
@@ -129,7 +129,7 @@ extension TopicTable {
     mutating func listeningDeadline(at now: MonotonicTime, effects: inout [Effect]) {
         if let end = listening.silenceEnds, end <= now {
             // For those that have come since.
-            let next = neighbours.values.map { $0.came + Limits.hostSilenceSpan }.filter { now < $0 }.min()
+            let next = neighbours.values.map { $0.came + Limits.hostSilenceTimeout }.filter { now < $0 }.min()
             listening.silenceEnds = next
             reviewTopics(at: now, effects: &effects)
         }
@@ -143,7 +143,7 @@ extension TopicTable {
 
 extension Limits {
     /// For what a neighbour has to say what it listens to, before this host listens to everything for it.
-    static let hostSilenceSpan = MonotonicTime.Span.seconds(1)
+    static let hostSilenceTimeout = MonotonicTime.Duration.seconds(1)
     /// What nobody here listens to any more is heard of for so long.
-    static let hostTopicsKept = MonotonicTime.Span.seconds(600)
+    static let hostTopicsKept = MonotonicTime.Duration.seconds(600)
 }

@@ -8,7 +8,7 @@
 //   relayed to the other neighbours: once, since what is known already, or older, goes no further. So a ring of nodes
 //   carries each announcement once along each connection.
 //
-//   The time to live runs from where an announcement began, and not anew at each host: beside its own bytes,
+//   The time to live runs from where an announcement began, and not again at each host: beside its own bytes,
 //   as they were signed, goes the age that it has reached. A node that says too little of it gains what it
 //   could have by holding the bytes back: until its certificate ends, at most.
 
@@ -21,8 +21,8 @@ extension TopicTable {
         _ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect]
     ) {
         neighbours[neighbour] = NeighbourState(host: host, came: now.monotonic)
-        let isToldAll = beginNews(neighbour, host, at: now, effects: &effects)
-        greet(neighbour, effects: &effects)
+        let isToldAll = beginUpdates(neighbour, host, at: now, effects: &effects)
+        sendOpeningMessages(neighbour, effects: &effects)
         noteSilence(of: host, listeners(at: now.monotonic), at: now.monotonic)
         if isToldAll { return tellEverything(to: neighbour, at: now, effects: &effects) }
         // By this it knows what this one listens to.
@@ -32,7 +32,8 @@ extension TopicTable {
     }
 
     mutating func tellEverything(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
-        let (host, listeners) = (neighbours[neighbour]?.host, listeners(at: now.monotonic))
+        let host = neighbours[neighbour]?.host
+        let listeners = listeners(at: now.monotonic)
         // First of all, by them it knows what this one listens to.
         for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
             tell(neighbour, entry, at: now, effects: &effects)
@@ -71,7 +72,7 @@ extension TopicTable {
         case .reach(let message): reached(message, neighbour, effects: &effects)
         case .renewal(let request): effects.append(.renewIssuer(neighbour, request: request))
         case .renewed(let certificate): effects.append(.takeIssuer(certificate))
-        case .news(let message): heard(message, neighbour, at: now, effects: &effects)
+        case .overlay(let message): heard(message, neighbour, at: now, effects: &effects)
         case .trust: tellAgain(neighbour, at: now, effects: &effects)
         case .refused, .status, .hosts, .reachable, .manager, .clock, .unknown: break
         }
@@ -79,14 +80,14 @@ extension TopicTable {
 
     /// It trusts other roots now.
     private mutating func tellAgain(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
-        greet(neighbour, effects: &effects)
+        sendOpeningMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
         neighbours[neighbour]?.certificates = []
         tellEverything(to: neighbour, at: now, effects: &effects)
     }
 
     private mutating func accept(
-        _ bytes: [UInt8], age: MonotonicTime.Span, from neighbour: Neighbour, at now: Now,
+        _ bytes: [UInt8], age: MonotonicTime.Duration, from neighbour: Neighbour, at now: Now,
         effects: inout [Effect]
     ) {
         if isRepeated(bytes, from: neighbour, at: now, effects: &effects) { return }
@@ -142,8 +143,8 @@ extension TopicTable {
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
         let listeners = topic == store?.hostsTopic ? nil : listeners(at: now.monotonic)
         let hosts = neighbours.mapValues(\.host)
-        let isHeldByAll = listeners == nil || news.listened.contains(topic)
-        let isSparing = news.isSparing
+        let isHeldByAll = listeners == nil || updates.listened.contains(topic)
+        let isSparing = updates.isSparing
         let isWanted = { (neighbour: Neighbour) -> Bool in
             isSparing ? isHeldByAll : listeners?.want(topic, at: hosts[neighbour] ?? nil) != false
         }
@@ -158,11 +159,11 @@ extension TopicTable {
 
     /// It knows no ids; one that has said nothing yet is told what there is once it has.
     func isToldAll(_ neighbour: Neighbour) -> Bool {
-        !news.knowsIDs(neighbour) && news.silent[neighbour] == nil
+        !updates.knowsIDs(neighbour) && updates.silent[neighbour] == nil
     }
 
     mutating func tellNeighbours(
-        of burial: AnnouncementStore.Burial, except sender: Neighbour?, at now: Now,
+        of burial: AnnouncementStore.StoredTombstone, except sender: Neighbour?, at now: Now,
         effects: inout [Effect]
     ) {
         spread(
@@ -183,7 +184,7 @@ extension TopicTable {
     }
 
     mutating func tell(
-        _ neighbour: Neighbour, _ burial: AnnouncementStore.Burial, effects: inout [Effect]
+        _ neighbour: Neighbour, _ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]
     ) {
         tell(
             neighbour, .certificate(leaf: burial.leaf, issuer: burial.issuer),

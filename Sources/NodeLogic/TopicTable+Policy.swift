@@ -80,13 +80,13 @@ extension TopicTable {
     }
 
     /// Tells one who has come what there is.
-    mutating func greet(_ client: Client, effects: inout [Effect]) {
+    mutating func sendOpeningMessages(_ client: Client, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
-        for message in policy?.greeting ?? [] { effects.append(.send(client, .policy(message))) }
+        for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
     }
 
-    func greet(_ neighbour: Neighbour, effects: inout [Effect]) {
-        for message in policy?.greeting ?? [] { effects.append(.tell(neighbour, .policy(message))) }
+    func sendOpeningMessages(_ neighbour: Neighbour, effects: inout [Effect]) {
+        for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
     // MARK: What becomes of it

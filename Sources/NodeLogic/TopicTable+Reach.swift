@@ -40,7 +40,7 @@ extension TopicTable {
         if let client = registrations[route.callee]?.owner {
             let host = knownHosts?.hosts.values.first { $0.issuerKeyID == route.issuerKeyID }
             let message = ReachMessage.requested(
-                sealed: route.sealed, issuerKeyID: route.issuerKeyID, places: host?.endpoints ?? [])
+                sealed: route.sealed, issuerKeyID: route.issuerKeyID, endpoints: host?.endpoints ?? [])
             return effects.append(.send(client, .reach(message)))
         }
         guard route.hops > 0 else { return }
@@ -97,10 +97,10 @@ extension TopicTable {
 
     /// How this host's sidecars call those that it can't connect to.
     struct Detours: Equatable, Sendable {
-        var places: [Endpoint] = []
+        var endpoints: [Endpoint] = []
         var isOpen = false
 
-        var message: NodeMessage { .reach(.detours(places, isOpen: isOpen)) }
+        var message: NodeMessage { .reach(.detours(endpoints, isOpen: isOpen)) }
     }
 
     /// Of this host's sidecars.

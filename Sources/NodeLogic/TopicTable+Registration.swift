@@ -48,17 +48,19 @@ extension TopicTable {
         }
         registrations[instance] = Registration(
             owner: client, incarnation: tombstone.incarnation, chain: chain, tombstone: request.tombstone,
-            topics: topics, folder: request.instanceFolder)
+            topics: topics, directory: request.instanceDirectory)
         departures[instance] = nil
         if known == nil || known?.owner != client {
             effects.append(
                 .instanceCame(
-                    instance, folder: request.instanceFolder, launcher: request.launcherProcessID))
+                    instance, directory: request.instanceDirectory, launcher: request.launcherProcessID))
         }
         if known?.owner != client, !reachableEndpoints.isEmpty || !relays.isEmpty || zones.current != nil {
             effects.append(.send(client, .reachable(reachableEndpoints, relays: relays, zone: zones.current)))
         }
-        if known?.owner != client, !detours.places.isEmpty { effects.append(.send(client, detours.message)) }
+        if known?.owner != client, !detours.endpoints.isEmpty {
+            effects.append(.send(client, detours.message))
+        }
         for (announcement, bytes) in stored {
             effects.append(.answers(client, announcement.topic, announcement.staticKey, of: instance))
             relay(announcement, bytes, except: client, effects: &effects)
@@ -146,7 +148,7 @@ extension TopicTable {
         return tombstone
     }
 
-    /// The instance says itself that it ends. Its folder still is its process's.
+    /// The instance says itself that it ends. Its directory still is its process's.
     mutating func withdraw(
         _ tombstone: [UInt8], from client: Client, at now: Now, effects: inout [Effect]
     ) {
@@ -168,7 +170,7 @@ extension TopicTable {
         }
         registrations[instance] = nil
         departures[instance] = Departure(
-            folder: registration.folder, due: now.monotonic + Limits.instanceReturnDelay)
+            directory: registration.directory, due: now.monotonic + Limits.instanceReturnDelay)
         guard let tombstone = registration.tombstone else { return }
         publish(tombstone, chain: registration.chain, at: now, effects: &effects)
         effects.append(

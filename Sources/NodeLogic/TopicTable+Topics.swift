@@ -61,7 +61,7 @@ extension TopicTable {
     }
 
     /// Sends a tombstone to everyone who may have heard of the instance.
-    func tell(_ burial: AnnouncementStore.Burial, effects: inout [Effect]) {
+    func tell(_ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]) {
         var told: Set<Client> = []
         for topic in burial.topics { told.formUnion(subscribers[topic] ?? []) }
         for client in told { effects.append(.send(client, .tombstone(burial.bytes))) }

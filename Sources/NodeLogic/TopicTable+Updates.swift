@@ -1,4 +1,4 @@
-// How news goes on to neighbours: to those that know its ids by `Gossip`, to others as it comes.
+// How updates go on to neighbours: to those that know their ids by `Gossip`, to others as they come.
 //
 // Theory of operation
 //
@@ -6,7 +6,7 @@
 //                            one that says anything else first, or nothing, knows no ids and is told everything
 //
 //   Up to some 20 hosts everybody is told everything. Beyond, a neighbour that has come is sent what it lacks by those
-//   sums, and each piece of news goes along a tree of links; the others hear its id.
+//   sums, and each update goes along a tree of links; the others hear its id.
 //
 //   There all hosts hold what any host listens to, so that two of them can compare it. What is held is judged by its
 //   own signature and order: an id only says which bytes are meant.
@@ -20,13 +20,13 @@ extension TopicTable {
     // MARK: Neighbours that come
 
     /// - Returns: whether it is to be told everything at once.
-    mutating func beginNews(_ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect])
+    mutating func beginUpdates(_ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect])
         -> Bool
     {
         guard host != nil else { return true }
-        effects.append(.tell(neighbour, .news(.sums(inventory(at: now).sums))))
-        guard news.isSparing else { return true }
-        news.silent[neighbour] = now.monotonic + Limits.hostSilenceSpan
+        effects.append(.tell(neighbour, .overlay(.sums(inventory(at: now).sums))))
+        guard updates.isSparing else { return true }
+        updates.silent[neighbour] = now.monotonic + Limits.hostSilenceTimeout
         return false
     }
 
@@ -34,15 +34,15 @@ extension TopicTable {
     mutating func heardFirst(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        guard news.silent[neighbour] != nil else { return }
-        if case .news(.sums) = message { return }
-        news.silent[neighbour] = nil
+        guard updates.silent[neighbour] != nil else { return }
+        if case .overlay(.sums) = message { return }
+        updates.silent[neighbour] = nil
         tellEverything(to: neighbour, at: now, effects: &effects)
     }
 
-    mutating func newsDeadline(at now: Now, effects: inout [Effect]) {
-        for (neighbour, due) in news.silent where due <= now.monotonic {
-            news.silent[neighbour] = nil
+    mutating func updateDeadline(at now: Now, effects: inout [Effect]) {
+        for (neighbour, due) in updates.silent where due <= now.monotonic {
+            updates.silent[neighbour] = nil
             tellEverything(to: neighbour, at: now, effects: &effects)
         }
         act(at: now, effects: &effects) { $0.passTime(to: now.monotonic, effects: &$1) }
@@ -51,11 +51,11 @@ extension TopicTable {
     /// Hosts have come, or gone.
     mutating func reviewSize(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
-        let least = Limits.hostsAllConnected - (news.isSparing ? Limits.hostsSparedLess : 0)
-        news.gossip.spare(count > least, at: now)
+        let least = Limits.hostsAllConnected - (updates.isSparing ? Limits.hostsSparedLess : 0)
+        updates.gossip.spare(count > least, at: now)
     }
 
-    // MARK: News
+    // MARK: Updates
 
     /// To neighbours that know ids.
     ///
@@ -75,7 +75,7 @@ extension TopicTable {
     }
 
     private mutating func note(_ id: UpdateID, _ subject: UpdateIndex.Subject) {
-        news.note(id, subject) {
+        updates.note(id, subject) {
             (store?.allEntries ?? []).map {
                 ($0.id, .announcement($0.announcement.instance, $0.announcement.topic))
             } + (store?.burials ?? []).map { ($0.id, .end($0.tombstone.instance)) }
@@ -84,10 +84,10 @@ extension TopicTable {
 
     /// What stood on topics that nobody listened to goes to all, now that a host does.
     mutating func spreadAgain(_ topics: HostTopics, at now: Now, effects: inout [Effect]) {
-        let before = news.listened
+        let before = updates.listened
         guard !before.isSuperset(of: topics) else { return }
-        news.listened = before.union(topics)
-        guard news.isSparing else { return }
+        updates.listened = before.union(topics)
+        guard updates.isSparing else { return }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
             guard topics.contains(topic), !before.contains(topic), topic != store?.hostsTopic else {
@@ -106,7 +106,7 @@ extension TopicTable {
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
         let id = AnnouncementStore.updateID(of: bytes)
-        guard let subject = news.subject(id) else { return false }
+        guard let subject = updates.subject(id) else { return false }
         repeated(id, from: neighbour, at: now, effects: &effects)
         if case .announcement(let instance, _) = subject {
             tellEnd(of: instance, to: neighbour, effects: &effects)
@@ -122,7 +122,7 @@ extension TopicTable {
 
     /// It has sent what nobody has signed.
     mutating func forged(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
-        guard news.isSparing else { return }
+        guard updates.isSparing else { return }
         act(at: now, effects: &effects) {
             $0.refused(from: neighbour.number, at: now.monotonic, effects: &$1)
         }
@@ -130,7 +130,7 @@ extension TopicTable {
 
     /// A neighbour that knows ids still believes in what has ended.
     mutating func tellEnd(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
-        guard news.knowsIDs(neighbour), let burial = store?.burial(of: instance) else { return }
+        guard updates.knowsIDs(neighbour), let burial = store?.burial(of: instance) else { return }
         tell(neighbour, burial, effects: &effects)
     }
 
@@ -141,7 +141,7 @@ extension TopicTable {
     ) {
         switch message {
         case .sums(let sums):
-            if news.knowsIDs(neighbour) {
+            if updates.knowsIDs(neighbour) {
                 compare(sums, neighbour, at: now, effects: &effects)
             } else {
                 meet(neighbour, sums, at: now, effects: &effects)
@@ -151,13 +151,13 @@ extension TopicTable {
             let (missing, surplus) = inventory(at: now).difference(from: ids, parts: parts)
             name(surplus, to: neighbour, effects: &effects)
             for id in missing {
-                guard case .announcement(let instance, _)? = news.subject(id) else { continue }
+                guard case .announcement(let instance, _)? = updates.subject(id) else { continue }
                 tellEnd(of: instance, to: neighbour, effects: &effects)
             }
-            hear(.have(missing.filter { news.subject($0) == nil }), neighbour, at: now, effects: &effects)
+            hear(.have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
         case .have(let ids):
             // What is known, but no longer new, isn't missing.
-            let open = ids.filter { news.subject($0) == nil || news.gossip.isKnown($0) }
+            let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
             hear(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
             for _ in ids where neighbours[neighbour]?.asked.take(at: now.monotonic) != true {
@@ -182,10 +182,10 @@ extension TopicTable {
     private mutating func meet(
         _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
     ) {
-        let wasTold = news.silent.removeValue(forKey: neighbour) == nil
+        let wasTold = updates.silent.removeValue(forKey: neighbour) == nil
         var none: [Gossip.Effect] = []
         // The own sums have gone out before.
-        let isTaken = news.gossip.came(neighbour.number, at: now.monotonic, effects: &none)
+        let isTaken = updates.gossip.came(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
         guard isTaken else { return tellEverything(to: neighbour, at: now, effects: &effects) }
         let inventory = inventory(at: now)
@@ -195,17 +195,17 @@ extension TopicTable {
             tell(neighbour, entry, at: now, effects: &effects)
         }
         let others = sums.indices.map { empty.contains($0) ? inventory.sums[$0] : sums[$0] }
-        if let answer = inventory.answer(to: others) { effects.append(.tell(neighbour, .news(answer))) }
+        if let answer = inventory.answer(to: others) { effects.append(.tell(neighbour, .overlay(answer))) }
         name((store?.burials ?? []).map(\.id), to: neighbour, effects: &effects)
     }
 
     private mutating func compare(
         _ sums: [UInt64], _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
-        guard news.isSparing, mayCompare(neighbour, at: now, effects: &effects),
+        guard updates.isSparing, mayCompare(neighbour, at: now, effects: &effects),
             let answer = inventory(at: now).answer(to: sums)
         else { return }
-        effects.append(.tell(neighbour, .news(answer)))
+        effects.append(.tell(neighbour, .overlay(answer)))
     }
 
     /// All that is held is looked at for it.
@@ -220,7 +220,7 @@ extension TopicTable {
     private func name(_ ids: [UpdateID], to neighbour: Neighbour, effects: inout [Effect]) {
         for start in stride(from: 0, to: ids.count, by: Limits.gossipIDsInMessage) {
             let some = ids[start..<min(start + Limits.gossipIDsInMessage, ids.count)]
-            effects.append(.tell(neighbour, .news(.have(Array(some)))))
+            effects.append(.tell(neighbour, .overlay(.have(Array(some)))))
         }
     }
 
@@ -230,7 +230,7 @@ extension TopicTable {
         (store?.allEntries ?? []).filter { entry in
             let topic = entry.announcement.topic
             return now.monotonic < entry.expires
-                && (topic == store?.hostsTopic || news.listened.contains(topic))
+                && (topic == store?.hostsTopic || updates.listened.contains(topic))
         }
     }
 
@@ -242,7 +242,7 @@ extension TopicTable {
         at now: Now, effects: inout [Effect], _ body: (inout Gossip, inout [Gossip.Effect]) -> Void
     ) {
         var actions: [Gossip.Effect] = []
-        body(&news.gossip, &actions)
+        body(&updates.gossip, &actions)
         var lacking: [UInt64: [UpdateID]] = [:]
         for action in actions {
             switch action {
@@ -251,16 +251,16 @@ extension TopicTable {
                     lacking[link, default: []].append(id)
                 }
             case .say(let message, let link):
-                effects.append(.tell(Neighbour(number: link), .news(message)))
+                effects.append(.tell(Neighbour(number: link), .overlay(message)))
             case .compare(let link):
-                news.listened = listenedByAll(at: now.monotonic)
-                effects.append(.tell(Neighbour(number: link), .news(.sums(inventory(at: now).sums))))
+                updates.listened = listenedByAll(at: now.monotonic)
+                effects.append(.tell(Neighbour(number: link), .overlay(.sums(inventory(at: now).sums))))
             case .replace(let link, let fault):
                 effects.append(.replace(Neighbour(number: link), because: fault.rawValue))
             }
         }
         for (link, ids) in lacking.sorted(by: { $0.key < $1.key }) {
-            effects.append(.tell(Neighbour(number: link), .news(.lack(ids))))
+            effects.append(.tell(Neighbour(number: link), .overlay(.lack(ids))))
         }
     }
 
@@ -268,7 +268,7 @@ extension TopicTable {
     private mutating func push(
         _ id: UpdateID, to neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {
-        switch news.subject(id) {
+        switch updates.subject(id) {
         case .announcement(let instance, let topic)?:
             if let entry = store?.entry(instance, on: topic), now.monotonic < entry.expires {
                 tell(neighbour, entry, at: now, effects: &effects)

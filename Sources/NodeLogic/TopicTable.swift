@@ -11,7 +11,7 @@
 //   an announcement names goes before it, once per client.
 //
 //   When a process has ended and its instance hasn't come back after `Limits.instanceReturnDelay`, the
-//   shell is told, and removes the instance's folder if its launcher is gone too.
+//   shell is told, and removes the instance's directory if its launcher is gone too.
 //
 //   Files: AnnouncementStore (what is believed), TopicTable+Registration, TopicTable+Topics,
 //   TopicTable+Neighbours, TopicTable+Updates, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
@@ -54,7 +54,7 @@ package struct TopicTable: Sendable {
         /// What this node says of its host, and under which certificate.
         case announceHost([UInt8], CertificateChain)
         /// What another host has said on the local network.
-        case greeted(LANAnnouncement)
+        case discovered(LANAnnouncement)
         /// A neighbour's host, by its certificate: it has come, or gone.
         case hostIsLinked(String, issuerKeyID: [UInt8], Bool)
         /// A host has told its time.
@@ -81,18 +81,18 @@ package struct TopicTable: Sendable {
         case persist([UInt8])
         /// Keep this signed policy. A second one of the same epoch is kept beside the first.
         case persistPolicy([UInt8])
-        /// The instance has come (again): keep its folder, and watch its launcher.
-        case instanceCame(InstanceID, folder: String, launcher: Int32)
-        /// It hasn't come back: remove its folder once its launcher is gone.
-        case instanceLeft(InstanceID, folder: String)
+        /// The instance has come (again): keep its directory, and watch its launcher.
+        case instanceCame(InstanceID, directory: String, launcher: Int32)
+        /// It hasn't come back: remove its directory once its launcher is gone.
+        case instanceLeft(InstanceID, directory: String)
         case tell(Neighbour, NodeMessage)
         /// Take another neighbour in the place of this one, which isn't wanted for a while.
         case replace(Neighbour, because: String)
-        /// Announce this host anew, as one that listens to these topics.
+        /// Announce this host again, as one that listens to these topics.
         case listen(HostTopics)
         /// See whether any of this host's ports takes a connection.
         case seek(String, [Endpoint])
-        /// Announce this host anew, as one that misses others.
+        /// Announce this host again, as one that misses others.
         case miss([UInt8])
         /// Keep the hosts that are known; they are others, or elsewhere.
         case persistHosts([UInt8])
@@ -119,7 +119,7 @@ package struct TopicTable: Sendable {
         /// Read the config file, and then answer this client.
         case reload(Client)
         /// Let a host in by this, and then answer this client.
-        case invite(Client, InvitationSecret, for: MonotonicTime.Span)
+        case invite(Client, InvitationSecret, for: MonotonicTime.Duration)
         case stop
         case log(LogLevel, String)
     }
@@ -140,7 +140,7 @@ package struct TopicTable: Sendable {
         /// Nil once it was published at the instance's own spec.
         var tombstone: [UInt8]?
         var topics: Set<TopicID>
-        var folder: String
+        var directory: String
     }
 
     struct NeighbourState: Sendable {
@@ -150,12 +150,13 @@ package struct TopicTable: Sendable {
         /// Hashes of the leaves that it was sent, or has sent.
         var certificates: Set<[UInt8]> = []
         /// What it may ask for, and how often it may compare what is held.
-        var asked = Allowance(burst: Limits.newsAskedBurst, perSecond: Limits.newsAskedPerSecond)
-        var compared = Allowance(burst: Limits.newsComparedBurst, perSecond: Limits.newsComparedPerSecond)
+        var asked = TokenBucket(burst: Limits.updatesAskedBurst, perSecond: Limits.updatesAskedPerSecond)
+        var compared = TokenBucket(
+            burst: Limits.updatesComparedBurst, perSecond: Limits.updatesComparedPerSecond)
     }
 
     struct Departure: Sendable {
-        var folder: String
+        var directory: String
         var due: MonotonicTime
     }
 
@@ -166,7 +167,7 @@ package struct TopicTable: Sendable {
     var subscribers: [TopicID: Set<Client>] = [:]
     var neighbours: [Neighbour: NeighbourState] = [:]
     var listening = Listening()
-    var news = UpdateIndex()
+    var updates = UpdateIndex()
     /// Nil before the trust domain is known.
     var policy: PolicyExchange<PolicyPeer>?
     var bundle: TrustBundle?
@@ -215,11 +216,11 @@ package struct TopicTable: Sendable {
             neighbourSaid(message, neighbour, at: now, effects: &effects)
         case .neighbourLeft(let neighbour):
             neighbours[neighbour] = nil
-            news.left(neighbour)
+            updates.left(neighbour)
             reviewTopics(at: now.monotonic, effects: &effects)
             policyPeerLeft(.neighbour(neighbour), at: now.monotonic, effects: &effects)
         case .announceHost(let bytes, let chain): announceHost(bytes, chain, at: now, effects: &effects)
-        case .greeted(let greeting): greeted(greeting, at: now, effects: &effects)
+        case .discovered(let lanAnnouncement): discovered(lanAnnouncement, at: now, effects: &effects)
         case .hostIsLinked(let name, let keyID, let isLinked):
             hostIsLinked(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
         case .hostClock(let name, let keyID, let time):
@@ -228,7 +229,7 @@ package struct TopicTable: Sendable {
         case .savedHosts(let bytes): savedHosts(bytes)
         case .reachable(let endpoints): reachable(at: endpoints, effects: &effects)
         case .relays(let relays, let detours, let isOpen):
-            relayed(by: relays, Detours(places: detours, isOpen: isOpen), effects: &effects)
+            relayed(by: relays, Detours(endpoints: detours, isOpen: isOpen), effects: &effects)
         case .zone(let zone): change(Zones(configured: zone, labelled: zones.labelled), effects: &effects)
         case .savedZone(let zone): zones.labelled = zone
         case .deadline: deadline(at: now, effects: &effects)
@@ -242,7 +243,7 @@ package struct TopicTable: Sendable {
         case .register(let registration), .renew(let registration):
             do {
                 try register(registration, from: client, at: now, effects: &effects)
-                if clients[client]?.hearsPolicy == false { greet(client, effects: &effects) }
+                if clients[client]?.hearsPolicy == false { sendOpeningMessages(client, effects: &effects) }
             } catch {
                 effects.append(.log(.warning, "registration refused: \(error)"))
                 effects.append(.send(client, .refused("registration refused: \(error)")))
@@ -266,9 +267,9 @@ package struct TopicTable: Sendable {
             if isOperator(client, "change this node's configuration", effects: &effects) {
                 effects.append(.reload(client))
             }
-        case .invite(let secret, let span):
+        case .invite(let secret, let duration):
             if isOperator(client, "invite hosts", effects: &effects) {
-                effects.append(.invite(client, secret, for: span))
+                effects.append(.invite(client, secret, for: duration))
             }
         case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
         case .call(let route): call(route, from: client, effects: &effects)
@@ -307,7 +308,7 @@ package struct TopicTable: Sendable {
 
     package var hasTrust: Bool { store != nil }
 
-    /// All that the next node must know, to be written anew in place of what was added bit by bit.
+    /// All that the next node must know, to be rewritten in place of what was added bit by bit.
     package func savedMemories(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
             memory.tombstone == nil ? [] : SavedMemory(instance, memory, at: now).encoded()
@@ -319,25 +320,25 @@ package struct TopicTable: Sendable {
     package var nextDeadline: MonotonicTime? {
         [
             store?.nextExpiry, departures.values.map(\.due).min(), nextForgetting, policy?.nextDeadline,
-            listening.nextDeadline, news.nextDeadline, absences.nextDeadline,
+            listening.nextDeadline, updates.nextDeadline, absences.nextDeadline,
         ].compactMap { $0 }.min()
     }
 
     private mutating func deadline(at now: Now, effects: inout [Effect]) {
         policyDeadline(at: now.monotonic, effects: &effects)
         listeningDeadline(at: now.monotonic, effects: &effects)
-        newsDeadline(at: now, effects: &effects)
+        updateDeadline(at: now, effects: &effects)
         absenceDeadline(at: now.monotonic, effects: &effects)
         store?.expire(at: now.monotonic)
         reviewSize(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {
             store?.forget(at: now)
             nextForgetting =
-                store?.memories.isEmpty == false ? now.monotonic + Limits.nodeForgettingSpan : nil
+                store?.memories.isEmpty == false ? now.monotonic + Limits.nodeForgettingDuration : nil
         }
         for (instance, departure) in departures where departure.due <= now.monotonic {
             departures[instance] = nil
-            effects.append(.instanceLeft(instance, folder: departure.folder))
+            effects.append(.instanceLeft(instance, directory: departure.directory))
         }
     }
 
@@ -346,7 +347,7 @@ package struct TopicTable: Sendable {
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
         // What was refused may be believed now.
-        news.forgetSubjects()
+        updates.forgetSubjects()
         policyTrust(bundle)
         if store?.follow(bundle, discoveryKey, at: now) == true { return }
         store = AnnouncementStore(

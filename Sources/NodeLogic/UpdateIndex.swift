@@ -33,7 +33,7 @@ struct UpdateIndex: Sendable {
 
     /// - Parameter held: all that stands now; the rest is forgotten once there is too much.
     mutating func note(_ id: UpdateID, _ subject: Subject, held: () -> [(UpdateID, Subject)]) {
-        if subjects.count >= Limits.newsSubjectsMaximum {
+        if subjects.count >= Limits.updateSubjectsMaximum {
             subjects = Dictionary(held(), uniquingKeysWith: { first, _ in first })
         }
         subjects[id] = subject
@@ -46,13 +46,13 @@ struct UpdateIndex: Sendable {
 
 extension Limits {
     /// Ids that a node knows the subjects of: twice what it can hold.
-    static let newsSubjectsMaximum = 2 * (nodeAnnouncementsMaximum + nodeInstancesMaximum)
+    static let updateSubjectsMaximum = 2 * (nodeAnnouncementsMaximum + nodeInstancesMaximum)
     /// A domain of more hosts than are all connected spares its links, and one of so many less no longer.
     static let hostsSparedLess = 4
     /// Things that a neighbour may ask for at once, all that there can be; and each second after those.
-    static let newsAskedBurst = nodeAnnouncementsMaximum + nodeInstancesMaximum
-    static let newsAskedPerSecond: UInt64 = 64
+    static let updatesAskedBurst = nodeAnnouncementsMaximum + nodeInstancesMaximum
+    static let updatesAskedPerSecond: UInt64 = 64
     /// Comparisons of all that is held that a neighbour may want at once, and each second after those.
-    static let newsComparedBurst = 8
-    static let newsComparedPerSecond: UInt64 = 1
+    static let updatesComparedBurst = 8
+    static let updatesComparedPerSecond: UInt64 = 1
 }

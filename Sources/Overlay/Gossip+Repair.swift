@@ -6,27 +6,27 @@ extension Gossip {
     package mutating func heard(
         _ message: OverlayMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
     ) {
-        guard let place = place(of: link) else { return }
-        noteWord(place, at: now, effects: &effects)
+        guard let position = position(of: link) else { return }
+        noteWord(position, at: now, effects: &effects)
         switch message {
-        case .have(let ids): for id in ids { has(id, place, at: now, effects: &effects) }
+        case .have(let ids): for id in ids { has(id, position, at: now, effects: &effects) }
         case .want(let ids):
             // Who asks gets more at once from now on, if that isn't too much.
-            if peers[place]?.isPushedTo == false, pushes < Limits.gossipPushesMaximum {
-                peers[place]?.isPushedTo = true
+            if peers[position]?.isPushedTo == false, pushes < Limits.gossipPushesMaximum {
+                peers[position]?.isPushedTo = true
             }
             for id in ids {
-                if let index = self.ids.firstIndex(of: id) { news[index].knownBy |= 1 << UInt64(place) }
+                if let index = self.ids.firstIndex(of: id) { updates[index].knownBy |= 1 << UInt64(position) }
                 effects.append(.push(id, to: link))
             }
         case .lack(let ids):
-            for index in gaps.indices where gaps[index].asked == place && ids.contains(gaps[index].id) {
+            for index in gaps.indices where gaps[index].asked == position && ids.contains(gaps[index].id) {
                 gaps[index].asked = nil
-                gaps[index].holders &= ~(1 << UInt64(place))
+                gaps[index].holders &= ~(1 << UInt64(position))
                 gaps[index].due = now
-                lacked(place, at: now, effects: &effects)
+                lacked(position, at: now, effects: &effects)
             }
-        case .slower: if isSparing { peers[place]?.isPushedTo = false }
+        case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
         // The shell's, which knows what it holds.
         case .sums, .holds: break
@@ -35,16 +35,16 @@ extension Gossip {
 
     /// A neighbour says that it has something.
     private mutating func has(
-        _ id: UpdateID, _ place: Int, at now: MonotonicTime, effects: inout [Effect]
+        _ id: UpdateID, _ position: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {
-        let bit: UInt64 = 1 << UInt64(place)
+        let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
-            news[index].knownBy |= bit
-            // One copy alone has come: if its sender fails, the next news is late.
-            if news[index].copies < Limits.gossipCopiesWanted, nextSpec <= now,
-                now - news[index].learned >= Limits.gossipGapSpan, let link = peers[place]?.link
+            updates[index].knownBy |= bit
+            // One copy alone has come: if its sender fails, the next update is late.
+            if updates[index].copies < Limits.gossipCopiesWanted, nextSpec <= now,
+                now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {
-                nextSpec = now + Limits.gossipWishSpan
+                nextSpec = now + Limits.gossipGraftInterval
                 effects.append(.say(.want([]), to: link))
             }
         } else if let index = gaps.firstIndex(where: { $0.id == id }) {
@@ -52,7 +52,7 @@ extension Gossip {
         } else if gaps.count < Limits.gossipGapsMaximum,
             gaps.reduce(0, { $0 + ($1.holders == bit ? 1 : 0) }) < Limits.gossipGapsOfOneMaximum
         {
-            gaps.append(Gap(id: id, holders: bit, asked: nil, due: now + Limits.gossipGapSpan))
+            gaps.append(Gap(id: id, holders: bit, asked: nil, due: now + Limits.gossipGapDuration))
         }
     }
 
@@ -62,7 +62,7 @@ extension Gossip {
         if let due = comparisonDue, due <= now {
             let there = peers.compactMap { $0?.link }
             comparisons += 1
-            comparisonDue = there.isEmpty ? nil : now + Limits.gossipComparisonSpan
+            comparisonDue = there.isEmpty ? nil : now + Limits.gossipComparisonDuration
             if !there.isEmpty { effects.append(.compare(with: there[comparisons % there.count])) }
         }
     }
@@ -71,12 +71,12 @@ extension Gossip {
         digestDue = nil
         defer { untold = 0 }
         let newest = (0..<untold).map { (nextPlace - 1 - $0 + capacity) % capacity }
-        for place in peers.indices {
-            guard let peer = peers[place] else { continue }
-            let bit: UInt64 = 1 << UInt64(place)
+        for index in peers.indices {
+            guard let peer = peers[index] else { continue }
+            let bit: UInt64 = 1 << UInt64(index)
             var told: [UpdateID] = []
-            for index in newest where news[index].knownBy & bit == 0 {
-                news[index].knownBy |= bit
+            for index in newest where updates[index].knownBy & bit == 0 {
+                updates[index].knownBy |= bit
                 told.append(ids[index])
             }
             for start in stride(from: 0, to: told.count, by: Limits.gossipIDsInMessage) {
@@ -88,7 +88,7 @@ extension Gossip {
 
     /// What hasn't come by itself is asked for: of one neighbour after the other.
     private mutating func askForGaps(at now: MonotonicTime, effects: inout [Effect]) {
-        var questions: [(place: Int, ids: [UpdateID])] = []
+        var questions: [(position: Int, ids: [UpdateID])] = []
         var silent: UInt64 = 0
         for index in gaps.indices where gaps[index].due <= now {
             if let asked = gaps[index].asked {
@@ -96,21 +96,21 @@ extension Gossip {
                 silent |= 1 << UInt64(asked)
             }
             guard gaps[index].holders != 0 else { continue }
-            let place = Gossip.place(among: gaps[index].holders, by: gaps[index].id)
-            gaps[index].asked = place
-            gaps[index].due = now + Limits.gossipAnswerSpan
-            if let known = questions.firstIndex(where: { $0.place == place }) {
+            let position = Gossip.position(among: gaps[index].holders, by: gaps[index].id)
+            gaps[index].asked = position
+            gaps[index].due = now + Limits.gossipAnswerTimeout
+            if let known = questions.firstIndex(where: { $0.position == position }) {
                 questions[known].ids.append(gaps[index].id)
             } else {
-                questions.append((place, [gaps[index].id]))
+                questions.append((position, [gaps[index].id]))
             }
         }
         gaps.removeAll { $0.holders == 0 }
-        for place in peers.indices where silent >> UInt64(place) & 1 == 1 {
-            fault(.withholds, at: place, now, effects: &effects)
+        for index in peers.indices where silent >> UInt64(index) & 1 == 1 {
+            fault(.withholds, at: index, now, effects: &effects)
         }
         for question in questions {
-            guard let link = peers[question.place]?.link else { continue }
+            guard let link = peers[question.position]?.link else { continue }
             for start in stride(from: 0, to: question.ids.count, by: Limits.gossipIDsInMessage) {
                 let end = min(start + Limits.gossipIDsInMessage, question.ids.count)
                 effects.append(.say(.want(Array(question.ids[start..<end])), to: link))
@@ -118,8 +118,8 @@ extension Gossip {
         }
     }
 
-    /// One of those places, another one for each piece of news: no neighbour has to answer all questions.
-    private static func place(among holders: UInt64, by id: UpdateID) -> Int {
+    /// One of those places, another one for each update: no neighbour has to answer all questions.
+    private static func position(among holders: UInt64, by id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
         return rest.trailingZeroBitCount
@@ -129,50 +129,50 @@ extension Gossip {
 
     /// A neighbour has sent something that isn't genuine.
     package mutating func refused(from link: Link, at now: MonotonicTime, effects: inout [Effect]) {
-        guard let place = place(of: link) else { return }
-        fault(.junk, at: place, now, effects: &effects)
+        guard let position = position(of: link) else { return }
+        fault(.junk, at: position, now, effects: &effects)
     }
 
     /// A neighbour asks for more than anybody needs.
     package mutating func flooded(by link: Link, at now: MonotonicTime, effects: inout [Effect]) {
-        guard let place = place(of: link) else { return }
-        fault(.floods, at: place, now, effects: &effects)
+        guard let position = position(of: link) else { return }
+        fault(.floods, at: position, now, effects: &effects)
     }
 
     /// What has just been replaced by something newer is lacked now and then.
-    private mutating func lacked(_ place: Int, at now: MonotonicTime, effects: inout [Effect]) {
-        peers[place]?.lacks += 1
-        guard let lacks = peers[place]?.lacks, lacks >= Limits.gossipLacksMaximum else { return }
-        peers[place]?.lacks = 0
-        fault(.withholds, at: place, now, effects: &effects)
+    private mutating func lacked(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
+        peers[index]?.lacks += 1
+        guard let lacks = peers[index]?.lacks, lacks >= Limits.gossipLacksMaximum else { return }
+        peers[index]?.lacks = 0
+        fault(.withholds, at: index, now, effects: &effects)
     }
 
     /// An honest neighbour says a few words a second.
-    private mutating func noteWord(_ place: Int, at now: MonotonicTime, effects: inout [Effect]) {
+    private mutating func noteWord(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
         let second = UInt32(truncatingIfNeeded: now.nanoseconds / 1_000_000_000)
-        if peers[place]?.wordsSince != second {
-            peers[place]?.wordsSince = second
-            peers[place]?.words = 0
+        if peers[index]?.wordsSince != second {
+            peers[index]?.wordsSince = second
+            peers[index]?.words = 0
         }
-        peers[place]?.words += 1
-        if peers[place]?.words == Limits.gossipWordsPerSecond {
-            fault(.floods, at: place, now, effects: &effects)
+        peers[index]?.words += 1
+        if peers[index]?.words == Limits.gossipWordsPerSecond {
+            fault(.floods, at: index, now, effects: &effects)
         }
     }
 
     private mutating func fault(
-        _ fault: Fault, at place: Int, _ now: MonotonicTime, effects: inout [Effect]
+        _ fault: Fault, at index: Int, _ now: MonotonicTime, effects: inout [Effect]
     ) {
-        guard let peer = peers[place] else { return }
-        peers[place]?.faults += 1
+        guard let peer = peers[index] else { return }
+        peers[index]?.faults += 1
         guard peer.faults + 1 >= Limits.gossipFaultsMaximum, nextReplacement <= now else { return }
-        nextReplacement = now + Limits.gossipReplacementSpan
-        peers[place]?.faults = 0
+        nextReplacement = now + Limits.gossipReplacementDuration
+        peers[index]?.faults = 0
         effects.append(.replace(peer.link, because: fault))
     }
 }
 
 extension Limits {
-    /// Words about news that a neighbour may say in a second.
+    /// Words about updates that a neighbour may say in a second.
     package static let gossipWordsPerSecond: UInt16 = 128
 }

@@ -1,13 +1,13 @@
-// How news spreads between the nodes of a large domain, each of which has a few neighbours.
+// How updates spread between the nodes of a large domain, each of which has a few neighbours.
 //
 // Theory of operation
 //
-//   news ──▶ some neighbours at once       by these links it comes first: they are a tree, nearly
+//   updates ──▶ some neighbours at once       by these links they come first: they are a tree, nearly
 //        └─▶ the others by a digest        who hears of it there and nowhere else asks for it
 //
 //   Each node wants two copies. Who sends a third is told `slower`, and sends digests from then on. Who had to ask for
 //   something, or got one copy alone, has the neighbour that had it send more at once. So the links that are fast carry
-//   the news, and those that are left carry a few bytes; where a node fails, its neighbours take others instead.
+//   the updates, and those that are left carry a few bytes; where a node fails, its neighbours take others instead.
 //
 //   Every half minute a node compares all that it holds with one neighbour (Inventory). What both missed is found so.
 //
@@ -16,7 +16,7 @@
 //
 //   Where a domain is small enough for all to be connected, nothing is spared: each is told everything at once.
 //
-//   This is the order of events only. Who uses it verifies and keeps the news, and sends it.
+//   This is the order of events only. Who uses it verifies and keeps the updates, and sends them.
 //
 //   After Leitão, Pereira and Rodrigues: Epidemic Broadcast Trees (2007).
 
@@ -71,9 +71,9 @@ package struct Gossip: Sendable {
 
     /// By place; nil where one has left.
     var peers: [Peer?] = []
-    // The newest news, around and around.
+    // The newest updates, around and around.
     var ids: [UpdateID] = []
-    var news: [GossipUpdate] = []
+    var updates: [GossipUpdate] = []
     var nextPlace = 0
     /// Of the newest so many no digest has gone out yet.
     var untold = 0
@@ -85,16 +85,18 @@ package struct Gossip: Sendable {
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
     /// What is new goes to all neighbours at once, and renewals alone along the tree: for domains of some hundred nodes,
-    /// which have little news.
+    /// which have few updates.
     private let hurries: Bool
     /// Whether some neighbours hear by digests alone.
     package private(set) var isSparing: Bool
 
-    /// - Parameter capacity: how much news is remembered.
+    /// - Parameter capacity: how many updates are remembered.
     package init(
-        capacity: Int = Limits.gossipNewsMaximum, isSparing: Bool = true, hurries: Bool = false
+        capacity: Int = Limits.gossipUpdatesMaximum, isSparing: Bool = true, hurries: Bool = false
     ) {
-        (self.capacity, self.isSparing, self.hurries) = (capacity, isSparing, hurries)
+        self.capacity = capacity
+        self.isSparing = isSparing
+        self.hurries = hurries
     }
 
     /// The domain has become large, or small.
@@ -102,11 +104,11 @@ package struct Gossip: Sendable {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
         // Who hears too late by digests asks, and is sent more from then on.
-        for place in peers.indices {
-            peers[place]?.isPushedTo = !isSparing || place < Limits.gossipPushesMaximum
+        for index in peers.indices {
+            peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
         let first = peers.lazy.compactMap { $0?.link }.first
-        comparisonDue = isSparing ? first.map { now + comparisonSpan($0) } : nil
+        comparisonDue = isSparing ? first.map { now + comparisonDuration($0) } : nil
     }
 
     package var nextDeadline: MonotonicTime? {
@@ -119,7 +121,7 @@ package struct Gossip: Sendable {
 
     /// - Returns: false where there are too many: this one is told everything.
     package mutating func came(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
-        guard place(of: link) == nil else { return true }
+        guard position(of: link) == nil else { return true }
         let isPushedTo = !isSparing || pushes < Limits.gossipPushesMaximum
         let peer = Peer(link: link, isPushedTo: isPushedTo)
         if let free = peers.firstIndex(where: { $0 == nil }) {
@@ -129,35 +131,38 @@ package struct Gossip: Sendable {
             peers.append(peer)
         }
         effects.append(.compare(with: link))
-        if isSparing, comparisonDue == nil { comparisonDue = now + comparisonSpan(link) }
+        if isSparing, comparisonDue == nil { comparisonDue = now + comparisonDuration(link) }
         return true
     }
 
     package mutating func left(_ link: Link) {
-        guard let place = place(of: link) else { return }
-        peers[place] = nil
-        let others = ~(UInt64(1) << UInt64(place))
-        for index in news.indices { news[index].knownBy &= others }
+        guard let position = position(of: link) else { return }
+        peers[position] = nil
+        let others = ~(UInt64(1) << UInt64(position))
+        for index in updates.indices { updates[index].knownBy &= others }
         for index in gaps.indices {
             gaps[index].holders &= others
-            if gaps[index].asked == place { gaps[index].asked = nil }
+            if gaps[index].asked == position { gaps[index].asked = nil }
         }
-        if peers.allSatisfy({ $0 == nil }) { (comparisonDue, gaps) = (nil, []) }
+        if peers.allSatisfy({ $0 == nil }) {
+            comparisonDue = nil
+            gaps = []
+        }
     }
 
-    package func knows(_ link: Link) -> Bool { place(of: link) != nil }
+    package func knows(_ link: Link) -> Bool { position(of: link) != nil }
 
-    func place(of link: Link) -> Int? { peers.firstIndex { $0?.link == link } }
+    func position(of link: Link) -> Int? { peers.firstIndex { $0?.link == link } }
 
     var pushes: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
     /// Not all at once, whose links came all at once.
-    func comparisonSpan(_ link: Link) -> MonotonicTime.Span {
-        let half = Limits.gossipComparisonSpan.nanoseconds / 2
-        return MonotonicTime.Span(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
+    func comparisonDuration(_ link: Link) -> MonotonicTime.Duration {
+        let half = Limits.gossipComparisonDuration.nanoseconds / 2
+        return MonotonicTime.Duration(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
     }
 
-    // MARK: News
+    // MARK: Updates
 
     package func isKnown(_ id: UpdateID) -> Bool { ids.contains(id) }
 
@@ -174,7 +179,7 @@ package struct Gossip: Sendable {
     ) {
         guard !isKnown(id) else { return }
         var knownBy: UInt64 = 0
-        let origin = sender.flatMap { place(of: $0) }
+        let origin = sender.flatMap { position(of: $0) }
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
             // Only what it was asked for makes up for faults.
@@ -183,19 +188,19 @@ package struct Gossip: Sendable {
         }
         if let origin {
             knownBy |= 1 << UInt64(origin)
-            // A link that carries news one way carries it the other way, too: so the tree has no dead ends.
+            // A link that carries updates one way carries them the other way, too: so the tree has no dead ends.
             if isSparing, pushes < Limits.gossipPushesMaximum + Limits.gossipPushesReturned {
                 peers[origin]?.isPushedTo = true
             }
         }
         let isHurried = hurries && !isRenewal
         var isLeft = false
-        for place in peers.indices where knownBy >> UInt64(place) & 1 == 0 {
-            guard let peer = peers[place] else { continue }
+        for index in peers.indices where knownBy >> UInt64(index) & 1 == 0 {
+            guard let peer = peers[index] else { continue }
             if !wants(peer.link) {
-                knownBy |= 1 << UInt64(place)
+                knownBy |= 1 << UInt64(index)
             } else if peer.isPushedTo || isHurried {
-                knownBy |= 1 << UInt64(place)
+                knownBy |= 1 << UInt64(index)
                 effects.append(.push(id, to: peer.link))
             } else {
                 isLeft = true
@@ -204,7 +209,7 @@ package struct Gossip: Sendable {
         keep(id, GossipUpdate(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
         if isLeft || untold > 0 { untold = min(untold + 1, ids.count) }
         guard isLeft else { return }
-        let due = now + (isRenewal ? Limits.gossipRenewalDigestSpan : Limits.gossipDigestSpan)
+        let due = now + (isRenewal ? Limits.gossipRenewalDigestDuration : Limits.gossipDigestDuration)
         digestDue = .earlier(digestDue, due)
     }
 
@@ -213,7 +218,7 @@ package struct Gossip: Sendable {
         if let index = ids.firstIndex(of: id) {
             // Its place is taken by what comes next; until then it is nothing.
             ids[index] = 0
-            news[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
+            updates[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
         }
         learned(id, from: nil, at: now, effects: &effects)
     }
@@ -221,30 +226,30 @@ package struct Gossip: Sendable {
     private mutating func keep(_ id: UpdateID, _ item: GossipUpdate) {
         if ids.count < capacity {
             ids.append(id)
-            news.append(item)
+            updates.append(item)
         } else {
             ids[nextPlace] = id
-            news[nextPlace] = item
+            updates[nextPlace] = item
         }
         nextPlace = (nextPlace + 1) % capacity
     }
 
     /// It has come again, from another side, or is older than what is known.
     package mutating func repeated(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
-        guard let place = place(of: sender) else { return }
+        guard let position = position(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
             // It was asked for, and is over: nobody needs to be asked again.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
-            if gaps[gap].asked == place { peers[place]?.pardon() }
+            if gaps[gap].asked == position { peers[position]?.pardon() }
             let knownBy = gaps.remove(at: gap).holders
             return keep(
                 id, GossipUpdate(knownBy: knownBy, copies: .max, learned: MonotonicTime(nanoseconds: 0)))
         }
-        news[index].knownBy |= 1 << UInt64(place)
-        guard news[index].copies < .max else { return }
-        news[index].copies += 1
-        guard isSparing, news[index].copies > Limits.gossipCopiesWanted else { return }
-        peers[place]?.isPushedTo = false
+        updates[index].knownBy |= 1 << UInt64(position)
+        guard updates[index].copies < .max else { return }
+        updates[index].copies += 1
+        guard isSparing, updates[index].copies > Limits.gossipCopiesWanted else { return }
+        peers[position]?.isPushedTo = false
         effects.append(.say(.slower, to: sender))
     }
 }

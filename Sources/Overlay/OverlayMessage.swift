@@ -1,4 +1,4 @@
-// What nodes of a large domain say to each other about news, besides the news itself.
+// What nodes of a large domain say to each other about updates, besides the updates themselves.
 
 import Primitives
 
@@ -64,7 +64,7 @@ extension OverlayMessage {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(numbers.count * 8)
         for number in numbers {
-            for place in 0..<8 { bytes.append(UInt8(truncatingIfNeeded: number >> (56 - 8 * UInt64(place)))) }
+            for index in 0..<8 { bytes.append(UInt8(truncatingIfNeeded: number >> (56 - 8 * UInt64(index)))) }
         }
         return bytes
     }

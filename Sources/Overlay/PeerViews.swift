@@ -27,13 +27,13 @@ package struct PeerViews: Sendable {
     /// Every link, whoever has made it.
     package private(set) var linked: [Peer] = []
     /// Those that this node wants to be linked with, whether it is or not.
-    package private(set) var wished: [Peer] = []
+    package private(set) var desired: [Peer] = []
     private var candidates: [Peer] = []
     private var lost: [Peer] = []
     private var refused: [Refusal] = []
     private var chance: UInt64
     private var nextParting = MonotonicTime(nanoseconds: 0)
-    private var nextLook: MonotonicTime?
+    private var nextCheck: MonotonicTime?
     private let capacity: Int
     private let links: ClosedRange<Int>
 
@@ -45,13 +45,15 @@ package struct PeerViews: Sendable {
         chance: UInt64, capacity: Int = Limits.overlayCandidatesMaximum,
         links: ClosedRange<Int> = Limits.overlayLinksMinimum...Limits.overlayLinksMaximum
     ) {
-        (self.chance, self.capacity, self.links) = (chance, capacity, links)
+        self.chance = chance
+        self.capacity = capacity
+        self.links = links
     }
 
     /// When `review` has something to do again, though nothing has happened.
     package var nextDeadline: MonotonicTime? {
-        linked.count > links.upperBound && linked.contains(where: wished.contains)
-            ? .earlier(nextParting, nextLook) : nextLook
+        linked.count > links.upperBound && linked.contains(where: desired.contains)
+            ? .earlier(nextParting, nextCheck) : nextCheck
     }
 
     // MARK: What happens
@@ -59,7 +61,7 @@ package struct PeerViews: Sendable {
     /// A node is there: somebody has said so, or it has spoken itself.
     package mutating func heard(of peer: Peer) {
         guard !candidates.contains(peer) else { return }
-        if let place = lost.firstIndex(of: peer) { lost.remove(at: place) }
+        if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
         if candidates.count < capacity {
             candidates.append(peer)
         } else {
@@ -69,7 +71,7 @@ package struct PeerViews: Sendable {
 
     package mutating func came(_ peer: Peer) {
         if !linked.contains(peer) { linked.append(peer) }
-        if let place = lost.firstIndex(of: peer) { lost.remove(at: place) }
+        if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
     }
 
     /// A link has ended, or never came about.
@@ -77,7 +79,7 @@ package struct PeerViews: Sendable {
     /// - Parameter isLost: it may be there again later.
     package mutating func left(_ peer: Peer, isLost: Bool) {
         linked.removeAll { $0 == peer }
-        wished.removeAll { $0 == peer }
+        desired.removeAll { $0 == peer }
         guard isLost else { return }
         candidates.removeAll { $0 == peer }
         guard !lost.contains(peer) else { return }
@@ -86,18 +88,19 @@ package struct PeerViews: Sendable {
 
     /// A link that is there already is this node's own spec.
     package mutating func keep(_ peer: Peer) {
-        if !wished.contains(peer) { wished.append(peer) }
+        if !desired.contains(peer) { desired.append(peer) }
     }
 
     /// It isn't wanted for a while: it has faults, or doesn't answer.
     package mutating func refuse(
-        _ peer: Peer, for span: MonotonicTime.Span = Limits.overlayRefusalSpan, at now: MonotonicTime
+        _ peer: Peer, for duration: MonotonicTime.Duration = Limits.overlayRefusalDuration,
+        at now: MonotonicTime
     ) {
-        wished.removeAll { $0 == peer }
+        desired.removeAll { $0 == peer }
         candidates.removeAll { $0 == peer }
         lost.removeAll { $0 == peer }
         if refused.count >= Limits.overlayRefusedMaximum { refused.removeFirst() }
-        refused.append(Refusal(peer: peer, until: now + span))
+        refused.append(Refusal(peer: peer, until: now + duration))
     }
 
     package func isRefused(_ peer: Peer, at now: MonotonicTime) -> Bool {
@@ -109,34 +112,34 @@ package struct PeerViews: Sendable {
     /// - Returns: whom to connect to, and whose link to end.
     package mutating func review(at now: MonotonicTime) -> (dial: [Peer], part: [Peer]) {
         var dial: [Peer] = []
-        let count = linked.count + wished.reduce(0) { $0 + (linked.contains($1) ? 0 : 1) }
+        let count = linked.count + desired.reduce(0) { $0 + (linked.contains($1) ? 0 : 1) }
         if count < links.lowerBound {
             var free = candidates.filter {
-                !linked.contains($0) && !wished.contains($0) && !isRefused($0, at: now)
+                !linked.contains($0) && !desired.contains($0) && !isRefused($0, at: now)
             }
             while count + dial.count < links.lowerBound, !free.isEmpty {
                 dial.append(free.remove(at: draw(free.count)))
             }
         }
-        if now >= nextLook ?? now {
+        if now >= nextCheck ?? now {
             // Not all at once, that have begun at once.
-            let span = Limits.overlayLostSpan.nanoseconds
-            nextLook = now + MonotonicTime.Span(nanoseconds: span / 2 + UInt64(draw(Int(span))))
-            let free = lost.filter { !isRefused($0, at: now) && !wished.contains($0) && !dial.contains($0) }
+            let duration = Limits.overlayLostDuration.nanoseconds
+            nextCheck = now + MonotonicTime.Duration(nanoseconds: duration / 2 + UInt64(draw(Int(duration))))
+            let free = lost.filter { !isRefused($0, at: now) && !desired.contains($0) && !dial.contains($0) }
             if !free.isEmpty { dial.append(free[draw(free.count)]) }
         }
-        wished += dial
+        desired += dial
         return (dial, surplus(at: now))
     }
 
     /// One at a time: others end theirs, too.
     private mutating func surplus(at now: MonotonicTime) -> [Peer] {
         guard linked.count > links.upperBound, nextParting <= now else { return [] }
-        let own = linked.filter { wished.contains($0) }
+        let own = linked.filter { desired.contains($0) }
         guard !own.isEmpty else { return [] }
         let peer = own[draw(own.count)]
-        nextParting = now + Limits.overlayPartingSpan
-        wished.removeAll { $0 == peer }
+        nextParting = now + Limits.overlayPartingDuration
+        desired.removeAll { $0 == peer }
         return [peer]
     }
 

@@ -6,11 +6,11 @@ import Workloads
 
 struct HostLoads {
     private struct Load {
-        var reserved = PlaceSettings.Reserve()
+        var reserved = PlacementSettings.Reserve()
         /// What reserves nothing counts for a little all the same.
-        var assumed = PlaceSettings.Reserve()
+        var assumed = PlacementSettings.Reserve()
 
-        mutating func add(_ reserve: PlaceSettings.Reserve) {
+        mutating func add(_ reserve: PlacementSettings.Reserve) {
             reserved.memory += reserve.memory
             reserved.processors += reserve.processors
             assumed.memory += max(reserve.memory, Limits.assumedMemory)
@@ -22,32 +22,34 @@ struct HostLoads {
     /// Of the workload that was asked about last: how many each host has.
     private var siblings: (workload: WorkloadName, counts: [String: Int])?
 
-    init(_ knowledge: Knowledge, _ own: HostStatus) {
+    init(_ knowledge: DomainKnowledge, _ own: HostStatus) {
         for host in [own] + knowledge.living.compactMap({ knowledge.hosts[$0]?.hostStatus }) {
-            for slot in host.claims.keys { add(knowledge.specs[slot.workload], on: host.host) }
-            for (slot, ask) in host.asks {
+            for slot in host.assignments.keys { add(knowledge.specs[slot.workload], on: host.host) }
+            for (slot, ask) in host.reservations {
                 let asked = ask.host
                 let hostStatus = asked == own.host ? own : knowledge.hosts[asked]?.hostStatus
-                if hostStatus?.claims[slot] == nil { add(knowledge.specs[slot.workload], on: asked) }
+                if hostStatus?.assignments[slot] == nil { add(knowledge.specs[slot.workload], on: asked) }
             }
         }
     }
 
     private mutating func add(_ spec: PlacedSpec?, on host: String) {
-        loads[host, default: Load()].add(spec?.place.reserve ?? PlaceSettings.Reserve())
+        loads[host, default: Load()].add(spec?.placement.reserve ?? PlacementSettings.Reserve())
     }
 
     /// Looks how many of the workload's instances each host has, or is asked for.
-    mutating func count(_ spec: PlacedSpec, _ knowledge: Knowledge, _ own: HostStatus) {
+    mutating func count(_ spec: PlacedSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
         guard siblings?.workload != spec.workload else { return }
         var counts: [String: Int] = [:]
         for number in 0..<spec.count {
             let slot = Slot(spec.workload, number)
             var hosts = Set((knowledge.claimants[slot] ?? []).filter(knowledge.living.contains))
-            if own.claims[slot] != nil { hosts.insert(own.host) }
-            if let asked = own.asks[slot]?.host { hosts.insert(asked) }
+            if own.assignments[slot] != nil { hosts.insert(own.host) }
+            if let asked = own.reservations[slot]?.host { hosts.insert(asked) }
             for asker in knowledge.askers[slot] ?? [] where knowledge.living.contains(asker) {
-                if let asked = knowledge.hosts[asker]?.hostStatus.asks[slot]?.host { hosts.insert(asked) }
+                if let asked = knowledge.hosts[asker]?.hostStatus.reservations[slot]?.host {
+                    hosts.insert(asked)
+                }
             }
             for host in hosts { counts[host, default: 0] += 1 }
         }
@@ -60,7 +62,8 @@ struct HostLoads {
     }
 
     func hasRoom(on host: HostStatus, for spec: PlacedSpec) -> Bool {
-        let (used, need) = (loads[host.host]?.reserved ?? PlaceSettings.Reserve(), spec.place.reserve)
+        let used = loads[host.host]?.reserved ?? PlacementSettings.Reserve()
+        let need = spec.placement.reserve
         return (need.memory == 0 || used.memory + need.memory <= host.capacity.memory)
             && (need.processors == 0 || used.processors + need.processors <= host.capacity.processors)
     }
@@ -68,7 +71,7 @@ struct HostLoads {
     /// The lowest is the best: by instances, and by how full the host would be.
     func order(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
-        load.add(spec.place.reserve)
+        load.add(spec.placement.reserve)
         // In parts of a million, since small things on a large host would all weigh the same.
         let fullness = max(
             load.assumed.memory / max(1, host.capacity.memory / 1_000_000),

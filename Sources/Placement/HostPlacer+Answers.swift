@@ -10,7 +10,7 @@ package struct HostAnswer: Hashable, Sendable {
         case duty(HostStatus.Duty)
         /// It must not run twice, and has this host.
         case home(String)
-        case condition(PlaceSettings.Condition)
+        case condition(PlacementSettings.Condition)
         case volume(String, on: [String])
     }
 
@@ -48,7 +48,8 @@ package struct HostAnswer: Hashable, Sendable {
 extension HostPlacer {
     /// A placer that knows all that a runner has told. It answers questions, and decides nothing.
     package init(viewing list: PlacedList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
-        let (past, now) = (MonotonicTime(nanoseconds: 0), MonotonicTime(nanoseconds: 0) + .seconds(86_400))
+        let past = MonotonicTime(nanoseconds: 0)
+        let now = MonotonicTime(nanoseconds: 0) + .seconds(86_400)
         self.init(host: list.host, begun: 0)
         for work in list.works { knowledge.take(PlacedSpec(work)) }
         for (status, isAlive) in hosts {
@@ -70,10 +71,10 @@ extension HostPlacer {
             guard isLiving(host.host) else {
                 return HostAnswer(host: host.host, verdict: .silent, refusal: nil, waits: [])
             }
-            let slots = host.claims.keys.filter { $0.workload == name }.sorted()
+            let slots = host.assignments.keys.filter { $0.workload == name }.sorted()
             let refusal = host.refusals[name].flatMap { $0.version == spec.version ? $0 : nil }
             let verdict: HostAnswer.Verdict =
-                if slots.contains(where: { host.claims[$0]?.standing == .starting }) {
+                if slots.contains(where: { host.assignments[$0]?.standing == .starting }) {
                     .starts(slots)
                 } else if !slots.isEmpty {
                     .runs(slots)
@@ -90,9 +91,9 @@ extension HostPlacer {
     func isLiving(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
 
     private func chance(of host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Verdict {
-        if host.host == spec.place.home,
+        if host.host == spec.placement.home,
             let last = allHosts.first(where: { other in
-                other.claims.contains { $0.key.workload == spec.workload }
+                other.assignments.contains { $0.key.workload == spec.workload }
             })
         {
             return .follows(last.host, isAlive: isLiving(last.host))

@@ -7,34 +7,34 @@ import Workloads
 extension HostPlacer {
     /// What runs here, and this host status doesn't know, was started before this placer began.
     mutating func adopt(_ launches: [Slot: Launch]) {
-        for (slot, launch) in launches where hostStatus.claims[slot] == nil {
-            hostStatus.claims[slot] = HostStatus.Assignment(
+        for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
+            hostStatus.assignments[slot] = HostStatus.Assignment(
                 epoch: launch.epoch, version: launch.version, standing: .starting)
             knowledge.doubts.insert(slot.workload)
         }
         // All at once, so that each decision below sees the state of every instance.
         for (slot, launch) in launches {
-            guard var claim = hostStatus.claims[slot], claim.standing != .ending else { continue }
+            guard var claim = hostStatus.assignments[slot], claim.standing != .ending else { continue }
             // The runner has had a running program take the newer version over.
             if launch.version == specs[slot.workload]?.version { claim.version = launch.version }
             guard launch.version == claim.version else { continue }
             claim.follow(launch, isLeaving: claim.standing == .leaving)
-            hostStatus.claims[slot] = claim
+            hostStatus.assignments[slot] = claim
         }
     }
 
     mutating func keepClaims(_ launches: [Slot: Launch], at now: MonotonicTime) -> [Order] {
         var orders: [Order] = []
-        for slot in hostStatus.claims.keys.sorted() {
-            guard let claim = hostStatus.claims[slot] else { continue }
+        for slot in hostStatus.assignments.keys.sorted() {
+            guard let claim = hostStatus.assignments[slot] else { continue }
             let launch = launches[slot]
             if let why = reasonToEnd(slot, claim, launch, at: now) {
                 doubledSince[slot] = nil
                 unstartedSince[slot] = nil
                 // All see that it still runs, until it doesn't.
-                hostStatus.claims[slot]?.standing = .ending
-                hostStatus.claims[slot]?.statedSigns = nil
-                if launch == nil { hostStatus.claims[slot] = nil }
+                hostStatus.assignments[slot]?.standing = .ending
+                hostStatus.assignments[slot]?.statedSigns = nil
+                if launch == nil { hostStatus.assignments[slot] = nil }
                 if let launch, launch.standing != .ending { orders.append(.end(slot, why: why)) }
             } else if let order = keep(slot, claim, launch, at: now) {
                 orders.append(order)
@@ -49,7 +49,8 @@ extension HostPlacer {
         var claim = known
         var isLeaving = spreading?.slot == slot
         if let spec = specs[slot.workload], claim.version != spec.version {
-            let (hasFailed, isNext) = (isInVain(launch, spec), isTurn(of: slot, launch, spec))
+            let hasFailed = isInVain(launch, spec)
+            let isNext = isTurn(of: slot, launch, spec)
             // Where none is to be missing, the next one begins elsewhere before this one ends, as with a single one.
             let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
             isLeaving =
@@ -64,9 +65,11 @@ extension HostPlacer {
                 claim.version = spec.version
             }
         }
-        defer { hostStatus.claims[slot] = claim }
+        defer { hostStatus.assignments[slot] = claim }
         guard let launch, launch.version == claim.version else {
-            (claim.standing, claim.isOnTrial, claim.statedSigns) = (.starting, false, nil)
+            claim.standing = .starting
+            claim.isOnTrial = false
+            claim.statedSigns = nil
             return .start(slot, epoch: claim.epoch, version: claim.version)
         }
         unstartedSince[slot] = nil
@@ -84,7 +87,7 @@ extension HostPlacer {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
             guard let host = knowledge.hosts[name]?.hostStatus else { return false }
-            if host.claims[slot] != nil || hasFailed(spec, on: host) { return true }
+            if host.assignments[slot] != nil || hasFailed(spec, on: host) { return true }
             return isFit(host, for: spec) && loads.hasRoom(on: host, for: spec)
                 && host.details.pressure == nil
         }
@@ -102,10 +105,10 @@ extension HostPlacer {
             return isRight ? nil : "this host isn't one for it any more"
         }
         if slot.number >= spec.count { return "fewer instances are wanted" }
-        if !spec.place.home.isEmpty, spec.place.home != hostStatus.host {
+        if !spec.placement.home.isEmpty, spec.placement.home != hostStatus.host {
             guard facts.leased.contains(slot.workload) || mayTakeAway(slot, spec, isChange: false, at: now)
             else { return nil }
-            return "\(spec.place.home) is to run it"
+            return "\(spec.placement.home) is to run it"
         }
         // What is known from the disk alone ends nothing.
         let others = otherHolders(of: slot).filter {
@@ -119,10 +122,10 @@ extension HostPlacer {
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
                 doubledSince[slot] = now
-            } else if now - since >= Limits.doubledSpan {
+            } else if now - since >= Limits.doubledDuration {
                 return "\(winner) runs it"
             }
-            wake(at: since + Limits.doubledSpan)
+            wake(at: since + Limits.doubledDuration)
         } else {
             doubledSince[slot] = nil
         }
@@ -141,8 +144,8 @@ extension HostPlacer {
         } else {
             let since = unstartedSince[slot] ?? now
             unstartedSince[slot] = since
-            guard now - since >= Limits.unstartedSpan else {
-                wake(at: since + Limits.unstartedSpan)
+            guard now - since >= Limits.unstartedDuration else {
+                wake(at: since + Limits.unstartedDuration)
                 return nil
             }
             reason = "it couldn't be started"
@@ -158,7 +161,7 @@ extension HostPlacer {
         }
         let refusal = HostStatus.Refusal(
             version: spec.version, reason: "it failed here: \(reason)", kind: .failed)
-        failures[slot.workload] = (refusal, now + Limits.failureRestSpan)
+        failures[slot.workload] = (refusal, now + Limits.failureRestDuration)
         hostStatus.refusals[slot.workload] = refusal
         return "it fails here, and another host may run it"
     }
@@ -169,7 +172,8 @@ extension HostPlacer {
     }
 
     func claim(of slot: Slot, by host: String) -> HostStatus.Assignment? {
-        host == hostStatus.host ? hostStatus.claims[slot] : knowledge.hosts[host]?.hostStatus.claims[slot]
+        host == hostStatus.host
+            ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
     /// Other hosts that have a slot and keep it, and live as far as is known, and those where it has run to its end.
@@ -193,7 +197,7 @@ extension HostPlacer {
     }
 
     func holders(of slot: Slot) -> [String] {
-        let isOwn = hostStatus.claims[slot].map { $0.standing != .ending } ?? false
+        let isOwn = hostStatus.assignments[slot].map { $0.standing != .ending } ?? false
         return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
@@ -213,8 +217,8 @@ extension HostPlacer {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
         else { return false }
-        return known.duty == .drained && !spec.ignoresDuty || known.claims[slot]?.standing == .leaving
-            || !spec.place.conditions.allSatisfy(known.meets)
+        return known.duty == .drained && !spec.ignoresDuty || known.assignments[slot]?.standing == .leaving
+            || !spec.placement.conditions.allSatisfy(known.meets)
     }
 }
 
@@ -222,7 +226,7 @@ extension HostStatus.Assignment {
     fileprivate mutating func follow(_ launch: HostPlacer.Launch, isLeaving: Bool) {
         standing = isLeaving && launch.standing == .ready ? .leaving : launch.claimed
         isOnTrial = launch.isOnTrial
-        statedSigns = launch.signs == InstanceSigns(usualFor: standing) ? nil : launch.signs
+        statedSigns = launch.signs == InstanceFlags(usualFor: standing) ? nil : launch.signs
     }
 }
 

@@ -17,7 +17,7 @@ extension HostPlacer {
 
     /// Of the workload, and of those that share it; nil where nothing is to stay.
     func budget(of spec: PlacedSpec) -> Budget? {
-        guard let budget = spec.place.budget else { return nil }
+        guard let budget = spec.placement.budget else { return nil }
         let slots = slots(with: spec)
         let missing = slots.count { slot in !holders(of: slot).contains { isReady(slot, on: $0) } }
         return Budget(
@@ -37,8 +37,8 @@ extension HostPlacer {
         }
         let since = goingSince[slot] ?? now
         goingSince[slot] = since
-        guard now - since >= Limits.goingSpan || knowledge.hosts.isEmpty else {
-            wake(at: since + Limits.goingSpan)
+        guard now - since >= Limits.goingDuration || knowledge.hosts.isEmpty else {
+            wake(at: since + Limits.goingDuration)
             return false
         }
         let before = slots(with: spec).count { $0 < slot && isGoing($0) }
@@ -48,12 +48,12 @@ extension HostPlacer {
 
     /// All instances that are counted together with a workload's.
     private func slots(with spec: PlacedSpec) -> [Slot] {
-        guard let budget = spec.place.budget else { return [] }
+        guard let budget = spec.placement.budget else { return [] }
         let members =
             budget.group.isEmpty
             ? [spec]
             : specs.values.filter {
-                $0.place.budget?.group == budget.group
+                $0.placement.budget?.group == budget.group
                     && $0.workload.namespace == spec.workload.namespace
             }
         return members.flatMap { member in (0..<member.count).map { Slot(member.workload, $0) } }
@@ -69,18 +69,20 @@ extension HostPlacer {
         guard let spec = specs[slot.workload] else { return false }
         return holders(of: slot).contains { host in
             guard isReady(slot, on: host), let claim = claim(of: slot, by: host) else { return false }
-            return claim.version != spec.version || !spec.place.home.isEmpty && spec.place.home != host
+            return claim.version != spec.version
+                || !spec.placement.home.isEmpty && spec.placement.home != host
         }
     }
 
     /// Nil unless the instance is to go, and a budget holds for it.
     func budgetWait(of slot: Slot, on host: String) -> BudgetWait? {
-        guard let spec = specs[slot.workload], let rule = spec.place.budget, let budget = budget(of: spec),
+        guard let spec = specs[slot.workload], let rule = spec.placement.budget,
+            let budget = budget(of: spec),
             isReady(slot, on: host), isGoing(slot)
         else { return nil }
         return BudgetWait(
             slot: slot, rule: rule, total: budget.total, ready: budget.total - budget.missing,
-            isForGood: budget.spared == 0)
+            isPermanent: budget.spared == 0)
     }
 }
 
@@ -91,10 +93,10 @@ package struct BudgetWait: Hashable, Sendable {
     package let total: UInt64
     package let ready: UInt64
     /// The rule lets none go, however many are ready.
-    package let isForGood: Bool
+    package let isPermanent: Bool
 }
 
 extension Limits {
     /// What an instance that is to go waits in any case, so that all hosts hear of it.
-    static let goingSpan = MonotonicTime.Span.seconds(1)
+    static let goingDuration = MonotonicTime.Duration.seconds(1)
 }

@@ -18,7 +18,7 @@ extension HostPlacer {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
         }
-        // Doors of ports, which have to follow what they lead to.
+        // Port relays, which have to follow what they lead to.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
         return spec.isForEachHost ? isTurnOfHost(slot, spec) : isTurnOfInstance(slot, spec)
     }
@@ -52,7 +52,7 @@ extension HostPlacer {
     func isPlaceable(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return livingHosts.contains { host in
-            host.claims[slot] == nil && mayTake(slot, spec, host) && loads.hasRoom(on: host, for: spec)
+            host.assignments[slot] == nil && mayTake(slot, spec, host) && loads.hasRoom(on: host, for: spec)
         }
     }
 

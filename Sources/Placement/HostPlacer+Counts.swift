@@ -27,15 +27,16 @@ extension HostPlacer {
     }
 
     private mutating func decideCount(_ name: WorkloadName, at now: MonotonicTime) {
-        guard let spec = specs[name], let range = spec.place.range else { return }
+        guard let spec = specs[name], let range = spec.placement.range else { return }
         // A runner that has just begun goes on with the instances that it finds.
         let found =
-            hostStatus.claims.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max() ?? 0
+            hostStatus.assignments.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max()
+            ?? 0
         var scaler =
             scalers[name] ?? InstanceScaler(statedCount(name) ?? max(found, UInt64(spec.count)), at: now)
         if scaler.next <= now {
             let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map { usage(of: Slot(name, $0)) }
-            scaler.decide(usages, range, spec.place.reserve, at: now)
+            scaler.decide(usages, range, spec.placement.reserve, at: now)
         }
         scalers[name] = scaler
         wake(at: scaler.next)
@@ -68,7 +69,7 @@ extension HostPlacer {
 extension HostPlacer {
     /// How many instances there are of a workload and why, for people who look; nil where that doesn't go by their work.
     package func scale(of name: WorkloadName) -> String? {
-        guard let spec = specs[name], spec.isScaled, let range = spec.place.range else { return nil }
+        guard let spec = specs[name], spec.isScaled, let range = spec.placement.range else { return nil }
         let reason =
             livingHosts
             .compactMap { $0.counts[name] }.first { $0.number == UInt64(spec.count) }?.reason

@@ -34,10 +34,10 @@ extension HostPlacer {
     }
 
     mutating func holdForNeeds() {
-        replacements = replacements.filter { hostStatus.claims[$0]?.signs.isEmpty == true }
+        replacements = replacements.filter { hostStatus.assignments[$0]?.signs.isEmpty == true }
         var waits: [WorkloadName: Bool] = [:]
         held = []
-        for slot in hostStatus.claims.keys where !replacements.contains(slot) {
+        for slot in hostStatus.assignments.keys where !replacements.contains(slot) {
             guard let spec = specs[slot.workload], !spec.needs.isEmpty else { continue }
             let isHeld = waits[slot.workload] ?? (awaitedNeed(of: spec) != nil)
             waits[slot.workload] = isHeld

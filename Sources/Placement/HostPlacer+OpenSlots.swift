@@ -28,7 +28,7 @@ extension HostPlacer {
     /// Of a workload for each host every one takes its own, and asks nobody.
     private mutating func takeOwn() -> [Order] {
         var orders: [Order] = []
-        for name in knowledge.everywhere.sorted() where hostStatus.claims[Slot(name)] == nil {
+        for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
             guard let spec = specs[name] else { continue }
             refuseWithoutRoom(spec)
             if isFit(hostStatus, for: spec) { orders.append(claim(Slot(name), spec)) }
@@ -43,7 +43,7 @@ extension HostPlacer {
 
     private mutating func claim(_ slot: Slot, _ spec: PlacedSpec) -> Order {
         let epoch = spec.isForEachHost ? 1 : ownEpoch(of: slot)
-        hostStatus.claims[slot] = HostStatus.Assignment(
+        hostStatus.assignments[slot] = HostStatus.Assignment(
             epoch: epoch, version: spec.version, standing: .starting)
         withdraw(slot)
         knowledge.doubts.insert(slot.workload)
@@ -56,8 +56,8 @@ extension HostPlacer {
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
                 // What must not run twice begins once all who had it have said that it has ended.
-                guard spec.place.home.isEmpty else {
-                    return hostStatus.claims[slot] == nil
+                guard spec.placement.home.isEmpty else {
+                    return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
                 }
                 return holders(of: slot).allSatisfy { isLeaving(slot, $0) }
@@ -89,23 +89,24 @@ extension HostPlacer {
     ) -> Bool {
         let epoch = nextEpoch(of: slot)
         // One for an earlier claim was answered by that.
-        if let own = hostStatus.asks[slot], own.epoch < epoch { withdraw(slot) }
+        if let own = hostStatus.reservations[slot], own.epoch < epoch { withdraw(slot) }
         func rank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
         let asks = (knowledge.askers[slot] ?? []).compactMap { asker -> (rank: UInt64, host: String)? in
-            guard knowledge.living.contains(asker), let ask = knowledge.hosts[asker]?.hostStatus.asks[slot],
+            guard knowledge.living.contains(asker),
+                let ask = knowledge.hosts[asker]?.hostStatus.reservations[slot],
                 ask.epoch >= epoch
             else { return nil }
             return (rank(asker), ask.host)
         }
         if let first = asks.min(by: { $0.rank < $1.rank }),
-            hostStatus.asks[slot] == nil || first.rank < rank(hostStatus.host)
+            hostStatus.reservations[slot] == nil || first.rank < rank(hostStatus.host)
         {
             withdraw(slot)
-            return first.host == hostStatus.host && hostStatus.claims[slot] == nil
+            return first.host == hostStatus.host && hostStatus.assignments[slot] == nil
                 && mayTake(slot, spec, hostStatus)
         }
         guard mayBegin,
-            hostStatus.asks[slot] != nil || ordered.contains(slot.workload)
+            hostStatus.reservations[slot] != nil || ordered.contains(slot.workload)
                 || !knowledge.isAlone && isFirst(for: slot.workload)
         else { return false }
         return ask(for: slot, spec, epoch, &loads, at: now) == hostStatus.host
@@ -118,12 +119,12 @@ extension HostPlacer {
         for slot: Slot, _ spec: PlacedSpec, _ epoch: UInt64, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> String? {
         var passed: Set<String> = []
-        if let asked = hostStatus.asks[slot]?.host, let own = ownReservations[slot] {
-            let isPatient = now - own.madeAt < Limits.askSpan
+        if let asked = hostStatus.reservations[slot]?.host, let own = ownReservations[slot] {
+            let isPatient = now - own.madeAt < Limits.reservationTimeout
             if isPatient, knowledge.living.contains(asked), let host = knowledge.hosts[asked]?.hostStatus,
                 mayTake(slot, spec, host)
             {
-                wake(at: own.madeAt + Limits.askSpan)
+                wake(at: own.madeAt + Limits.reservationTimeout)
                 return asked
             }
             passed = isPatient ? own.passed : own.passed.union([asked])
@@ -131,13 +132,13 @@ extension HostPlacer {
         withdraw(slot)
         guard let host = choose(slot, spec, passed, &loads) else {
             // Those who were passed over may answer by now.
-            if !passed.isEmpty { wake(at: now + Limits.askSpan) }
+            if !passed.isEmpty { wake(at: now + Limits.reservationTimeout) }
             return nil
         }
         guard host != hostStatus.host else { return host }
-        hostStatus.asks[slot] = HostStatus.Reservation(host: host, epoch: epoch)
+        hostStatus.reservations[slot] = HostStatus.Reservation(host: host, epoch: epoch)
         ownReservations[slot] = OwnReservation(madeAt: now, passed: passed)
-        wake(at: now + Limits.askSpan)
+        wake(at: now + Limits.reservationTimeout)
         return host
     }
 
@@ -153,7 +154,7 @@ extension HostPlacer {
     /// Above that of each claim that is known.
     private func nextEpoch(of slot: Slot) -> UInt64 {
         let claims = (knowledge.claimants[slot] ?? []).compactMap { claim(of: slot, by: $0)?.epoch }
-        return 1 + max(claims.max() ?? 0, hostStatus.claims[slot]?.epoch ?? 0)
+        return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
     /// That of a claim of this host's: above its own from its last life, too. A host that has heard nobody doesn't know which
@@ -179,7 +180,7 @@ extension HostPlacer {
         var known = loads ?? HostLoads(knowledge, hostStatus)
         known.count(spec, knowledge, hostStatus)
         let fit = livingHosts.filter { host in
-            !passed.contains(host.host) && host.claims[slot] == nil && mayTake(slot, spec, host)
+            !passed.contains(host.host) && host.assignments[slot] == nil && mayTake(slot, spec, host)
                 && known.hasRoom(on: host, for: spec)
         }
         let eased = fit.filter { $0.details.pressure == nil }
@@ -193,24 +194,24 @@ extension HostPlacer {
     }
 
     private mutating func withdraw(_ slot: Slot) {
-        guard hostStatus.asks[slot] != nil else { return }
-        hostStatus.asks[slot] = nil
+        guard hostStatus.reservations[slot] != nil else { return }
+        hostStatus.reservations[slot] = nil
         ownReservations[slot] = nil
     }
 
     /// What was taken, or is wanted no more, isn't asked for any longer.
     private mutating func settleReservations(at now: MonotonicTime) {
-        for slot in hostStatus.asks.keys where openSlots[slot.workload]?.contains(slot) != true {
+        for slot in hostStatus.reservations.keys where openSlots[slot.workload]?.contains(slot) != true {
             guard let spec = specs[slot.workload], slot.number < spec.count else {
                 withdraw(slot)
                 continue
             }
             let since = ownReservations[slot]?.settledAt ?? now
             ownReservations[slot]?.settledAt = since
-            if now - since >= Limits.settledAskSpan {
+            if now - since >= Limits.settledAskDuration {
                 withdraw(slot)
             } else {
-                wake(at: since + Limits.settledAskSpan)
+                wake(at: since + Limits.settledAskDuration)
             }
         }
     }

@@ -11,19 +11,19 @@ extension HostPlacer {
             return
         }
         // All hosts hear of the pressure first, since any of them may choose the next place.
-        let due = spreading == nil ? shedsAt ?? now + Limits.goingSpan : now + Limits.shedSpan
+        let due = spreading == nil ? shedsAt ?? now + Limits.goingDuration : now + Limits.shedDuration
         shedsAt = due
         guard due <= now else { return wake(at: due) }
-        shedsAt = now + Limits.spreadSpan
-        wake(at: now + Limits.spreadSpan)
+        shedsAt = now + Limits.spreadDuration
+        wake(at: now + Limits.spreadDuration)
         // The largest reservation first, and instances that have siblings before single ones.
-        let movable = hostStatus.claims.compactMap {
+        let movable = hostStatus.assignments.compactMap {
             slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
             guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,
                 !facts.volumeWriters.contains(slot.workload), claim.standing == .ready, claim.isProved,
                 claim.version == spec.version, easedHost(for: slot, spec) != nil
             else { return nil }
-            return (spec.place.reserve.memory, spec.count, slot)
+            return (spec.placement.reserve.memory, spec.count, slot)
         }
         guard let slot = movable.max(by: { $0 < $1 })?.slot else { return }
         spreading = (slot, now)
@@ -41,5 +41,5 @@ extension HostPlacer {
 
 extension Limits {
     /// Between the end of one instance that leaves a host under pressure, and the start of the next one.
-    static let shedSpan = MonotonicTime.Span.seconds(30)
+    static let shedDuration = MonotonicTime.Duration.seconds(30)
 }

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 /// The reason why an instance isn't started or changed yet.
-package enum Holdup: Hashable, Sendable {
+package enum WaitReason: Hashable, Sendable {
     /// The state of a needed workload.
     package enum Needed: Hashable, Sendable {
         /// No order names it.
@@ -52,7 +52,7 @@ package struct Progress: Sendable {
     package var running: [PlacedInstance] = []
     /// Instances that serve on by a former version.
     package var former: [PlacedInstance] = []
-    package var holdup: Holdup?
+    package var waitReason: WaitReason?
 }
 
 extension HostPlacer {
@@ -77,7 +77,7 @@ extension HostPlacer {
             progress.state = .done
             return progress
         }
-        progress.holdup = holdup(of: name, in: scope)
+        progress.waitReason = waitReason(of: name, in: scope)
         if let failed = newest.first(where: { hasFailed($0, in: scope) }) {
             progress.state = .failed(failed)
         } else if isRefused(name, isClaimed: all.count >= progress.wanted) {
@@ -93,9 +93,9 @@ extension HostPlacer {
     }
 
     /// Nil where nothing of the workload waits.
-    package func holdup(of name: WorkloadName, in scope: OrderScope) -> Holdup? {
+    package func waitReason(of name: WorkloadName, in scope: OrderScope) -> WaitReason? {
         guard let spec = specs[name], spec.isWanted else { return nil }
-        if let need = needHoldup(of: spec, in: scope, before: []) { return need }
+        if let need = needWaitReason(of: spec, in: scope, before: []) { return need }
         let all = instances(of: spec)
         let former = all.filter { $0.claim.version != spec.version }
         guard !former.isEmpty else { return nil }
@@ -109,7 +109,7 @@ extension HostPlacer {
     package func unassigned(of name: WorkloadName) -> [Slot] {
         guard let spec = specs[name] else { return [] }
         return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in
-            hostStatus.claims[slot] == nil && holders(of: slot).isEmpty
+            hostStatus.assignments[slot] == nil && holders(of: slot).isEmpty
         }
     }
 
@@ -119,7 +119,7 @@ extension HostPlacer {
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
             (host.duty != .drained || !hasOpenHost || spec.hasData(on: host))
-                && spec.place.conditions.allSatisfy(host.meets)
+                && spec.placement.conditions.allSatisfy(host.meets)
         }.map(\.host)
         return instances(of: spec).filter { hosts.contains($0.host) || $0.claim.standing == .completed }
     }
@@ -146,7 +146,9 @@ extension HostPlacer {
     }
 
     /// - Parameter before: the workloads that wait for this one.
-    private func needHoldup(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>) -> Holdup? {
+    private func needWaitReason(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>)
+        -> WaitReason?
+    {
         guard !spec.needs.isEmpty else { return nil }
         let all = instances(of: spec)
         let need: Need?
@@ -160,11 +162,13 @@ extension HostPlacer {
         return need.map { .need($0, state(of: $0, in: scope, before: before.union([spec.workload]))) }
     }
 
-    package func state(of need: Need, in scope: OrderScope, before: Set<WorkloadName> = []) -> Holdup.Needed {
+    package func state(of need: Need, in scope: OrderScope, before: Set<WorkloadName> = [])
+        -> WaitReason.Needed
+    {
         guard let needed = specs[need.workload], !needed.isRemoved else { return .unknown }
         guard !before.contains(need.workload) else { return .circular }
         guard needed.isWanted else { return .stopped }
-        if let other = needHoldup(of: needed, in: scope, before: before) {
+        if let other = needWaitReason(of: needed, in: scope, before: before) {
             return .waits(isStuck: other.isStuck)
         }
         if isLost(need.workload) { return .lost }

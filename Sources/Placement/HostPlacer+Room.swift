@@ -14,8 +14,10 @@ extension HostPlacer {
     /// Why a host may not have it; nil where it may.
     func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Obstacle? {
         if host.duty != .open, !spec.ignoresDuty, !spec.hasData(on: host) { return .duty(host.duty) }
-        if !spec.place.home.isEmpty, spec.place.home != host.host { return .home(spec.place.home) }
-        if let condition = spec.place.conditions.first(where: { !host.meets($0) }) {
+        if !spec.placement.home.isEmpty, spec.placement.home != host.host {
+            return .home(spec.placement.home)
+        }
+        if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
@@ -28,10 +30,10 @@ extension HostPlacer {
     }
 
     /// What all claims of this host reserve.
-    package var reserved: PlaceSettings.Reserve {
-        var sum = PlaceSettings.Reserve()
-        for slot in hostStatus.claims.keys {
-            guard let reserve = specs[slot.workload]?.place.reserve else { continue }
+    package var reserved: PlacementSettings.Reserve {
+        var sum = PlacementSettings.Reserve()
+        for slot in hostStatus.assignments.keys {
+            guard let reserve = specs[slot.workload]?.placement.reserve else { continue }
             sum.memory += reserve.memory
             sum.processors += reserve.processors
         }
@@ -54,7 +56,8 @@ extension HostPlacer {
 
     /// What one more needs, and isn't there; nil where there is room.
     func lack(for spec: PlacedSpec) -> String? {
-        let (used, need) = (reserved, spec.place.reserve)
+        let used = reserved
+        let need = spec.placement.reserve
         if need.memory > 0, used.memory + need.memory > hostStatus.capacity.memory {
             let free = hostStatus.capacity.memory - min(used.memory, hostStatus.capacity.memory)
             return "it has \(free >> 20) MiB left to reserve, of the \(need.memory >> 20) that are needed"

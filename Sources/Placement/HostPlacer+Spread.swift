@@ -13,27 +13,27 @@ extension HostPlacer {
     mutating func spread(at now: MonotonicTime) {
         if let (slot, since) = spreading {
             let isTaken = holders(of: slot).contains { $0 != hostStatus.host }
-            let isCurrent = hostStatus.claims[slot].map {
+            let isCurrent = hostStatus.assignments[slot].map {
                 $0.isServing && $0.version == specs[slot.workload]?.version
             }
             // No other host has taken it after all.
-            let isInVain = !isTaken && now - since >= Limits.unstartedSpan
+            let isInVain = !isTaken && now - since >= Limits.unstartedDuration
             guard isCurrent != true || isInVain else {
-                if !isTaken { wake(at: since + Limits.unstartedSpan) }
+                if !isTaken { wake(at: since + Limits.unstartedDuration) }
                 return
             }
             spreading = nil
-            spreadsAt = now + (isInVain ? Limits.steadySpan : Limits.spreadSpan)
+            spreadsAt = now + (isInVain ? Limits.steadyDuration : Limits.spreadDuration)
         }
-        guard !knowledge.living.isEmpty, hostStatus.claims.count > 1 else { return }
-        let due = max(spreadsAt ?? now, knowledge.changedAt + Limits.steadySpan)
+        guard !knowledge.living.isEmpty, hostStatus.assignments.count > 1 else { return }
+        let due = max(spreadsAt ?? now, knowledge.changedAt + Limits.steadyDuration)
         guard due <= now else { return wake(at: due) }
-        spreadsAt = now + Limits.spreadSpan
-        wake(at: now + Limits.spreadSpan)
+        spreadsAt = now + Limits.spreadDuration
+        wake(at: now + Limits.spreadDuration)
         let crowded = livingHosts.compactMap { host in surplus(of: host).map { (host.host, $0) } }
         let isQuiet = livingHosts.allSatisfy { host in
-            host.asks.isEmpty
-                && !host.claims.values.contains { $0.standing == .leaving || $0.standing == .ending }
+            host.reservations.isEmpty
+                && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
         }
         // All hosts come to the same one.
         guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
@@ -44,7 +44,7 @@ extension HostPlacer {
 
     /// An instance that another host would take which has at least two fewer of them.
     private func surplus(of host: HostStatus) -> Slot? {
-        let groups = Dictionary(grouping: host.claims.keys, by: \.workload).filter { $0.value.count > 1 }
+        let groups = Dictionary(grouping: host.assignments.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
             guard let spec = specs[name], spec.mayMove, let slot = slots.max() else { continue }
             let all = instances(of: spec)
@@ -64,7 +64,7 @@ extension HostPlacer {
 
 extension Limits {
     /// The living hosts have to be the same for so long, before work is spread over them.
-    package static let steadySpan = MonotonicTime.Span.seconds(60)
+    package static let steadyDuration = MonotonicTime.Duration.seconds(60)
     /// Between two looks at whether it is.
-    static let spreadSpan = MonotonicTime.Span.seconds(5)
+    static let spreadDuration = MonotonicTime.Duration.seconds(5)
 }

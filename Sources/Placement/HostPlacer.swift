@@ -11,8 +11,8 @@
 //      ▲                │ it refuses, or doesn't answer: the next one is asked
 //      └────────────────┴───── its host says nothing for a while, or gives it up
 //
-//   So from the order to the start news travel once. Only the asked host decides whether it takes the slot. Where hosts
-//   don't know the same, since news are under way or the network is in parts, two may be asked, and a slot run twice.
+//   So from the order to the start updates travel once. Only the asked host decides whether it takes the slot. Where hosts
+//   don't know the same, since updates are under way or the network is in parts, two may be asked, and a slot run twice.
 //   Then the claim of the lower epoch stays, which is the one that ran before, and the others end once that one is
 //   ready. So a cut ends nothing that ran.
 //
@@ -21,7 +21,7 @@
 //
 //   A host alone is a domain of one: it hears nobody, and so takes every slot itself.
 //
-//   What depends on the number of all slots is done when something changes (`Knowledge`), not at each decision.
+//   What depends on the number of all slots is done when something changes (`DomainKnowledge`), not at each decision.
 
 import Identity
 import Primitives
@@ -31,7 +31,7 @@ package struct HostPlacer: Sendable {
     /// What the host knows of itself at this moment.
     package struct Facts: Sendable {
         package var duty = HostStatus.Duty.open
-        package var capacity = PlaceSettings.Reserve()
+        package var capacity = PlacementSettings.Reserve()
         package var labels: [String: String] = [:]
         package var volumes: Set<String> = []
         package var details = HostStatus.Details()
@@ -71,10 +71,12 @@ package struct HostPlacer: Sendable {
         /// It is ready, and has yet to show that its version works.
         package var isOnTrial = false
         /// Nil for those that are usual with its standing.
-        package var signs: InstanceSigns?
+        package var signs: InstanceFlags?
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
-            (self.epoch, self.version, self.standing) = (epoch, version, standing)
+            self.epoch = epoch
+            self.version = version
+            self.standing = standing
         }
     }
 
@@ -94,7 +96,7 @@ package struct HostPlacer: Sendable {
     }
 
     package internal(set) var hostStatus: HostStatus
-    var knowledge = Knowledge()
+    var knowledge = DomainKnowledge()
     package var specs: [WorkloadName: PlacedSpec] { knowledge.specs }
     /// Slots of each workload that no living host has, or only one that is to hand them over.
     var openSlots: [WorkloadName: [Slot]] = [:]
@@ -111,7 +113,7 @@ package struct HostPlacer: Sendable {
     var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
     /// The last version of each instance with volumes that has failed here, and gone to another host.
     var givenUpVersions: [Slot: UInt64] = [:]
-    /// Of what this host had before it began anew.
+    /// Of what this host had before it began again.
     var formerEpochs: [Slot: UInt64] = [:]
     /// Versions that others have tried in vain, and that have worked nowhere yet.
     var failedVersions: [WorkloadName: UInt64] = [:]
@@ -150,12 +152,12 @@ package struct HostPlacer: Sendable {
     /// Another placer decides about the workload from now on. Nothing of it ends.
     package mutating func release(_ name: WorkloadName) {
         knowledge.release(name)
-        hostStatus.claims = hostStatus.claims.filter { $0.key.workload != name }
+        hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
     }
 
     /// Whether this host has the slot, or may yet get it.
     package func mayGet(_ slot: Slot) -> Bool {
-        hostStatus.claims[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
+        hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
     /// A host's heartbeat: any other number than before.
@@ -170,9 +172,9 @@ package struct HostPlacer: Sendable {
     }
 
     /// Between two of this host's heartbeats.
-    package var heartbeatSpan: MonotonicTime.Span { knowledge.paced(Limits.heartbeatSpan) }
+    package var heartbeatInterval: MonotonicTime.Duration { knowledge.paced(Limits.heartbeatInterval) }
 
-    /// Lets go of a host, unless it has begun anew since.
+    /// Lets go of a host, unless it has begun again since.
     package mutating func forget(_ host: String, before time: UInt64) {
         knowledge.forget(host, before: time)
     }
@@ -187,7 +189,7 @@ package struct HostPlacer: Sendable {
     package mutating func take(_ other: HostStatus, at now: MonotonicTime) {
         guard other.host == hostStatus.host else { return knowledge.take(other, at: now) }
         if other.begun != hostStatus.begun {
-            formerEpochs.merge(other.claims.mapValues(\.epoch)) { max($0, $1) }
+            formerEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
         // This host's own, from before its clock was set back.
         if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
@@ -214,7 +216,9 @@ package struct HostPlacer: Sendable {
 
     /// At each heartbeat, be it the own one: who has slept knows nothing of the others, and gives them time to speak.
     package mutating func stayAwake(at now: MonotonicTime) {
-        if let awakeAt, now - awakeAt > knowledge.paced(Limits.placerSleepSpan) { knowledge.wakeUp(at: now) }
+        if let awakeAt, now - awakeAt > knowledge.paced(Limits.placerSleepDuration) {
+            knowledge.wakeUp(at: now)
+        }
         awakeAt = now
     }
 
@@ -225,13 +229,15 @@ package struct HostPlacer: Sendable {
         stayAwake(at: now)
         wakesAt = nil
         let before = hostStatus
-        (hostStatus.duty, hostStatus.capacity) = (facts.duty, facts.capacity)
-        (hostStatus.labels, hostStatus.volumes, hostStatus.details) = (
-            facts.labels, facts.volumes, facts.details
-        )
-        (self.facts, hostStatus.setbacks) = (facts, facts.setbacks)
+        hostStatus.duty = facts.duty
+        hostStatus.capacity = facts.capacity
+        hostStatus.labels = facts.labels
+        hostStatus.volumes = facts.volumes
+        hostStatus.details = facts.details
+        self.facts = facts
+        hostStatus.setbacks = facts.setbacks
         if hostStatus.duty != before.duty || hostStatus.labels != before.labels { knowledge.doubtAll() }
-        // Another version, or the same one after another, is tried anew.
+        // Another version, or the same one after another, is tried again.
         failures = failures.filter {
             $0.value.until > now && $0.value.refusal.version == specs[$0.key]?.version
         }
@@ -249,7 +255,7 @@ package struct HostPlacer: Sendable {
             spread(at: now)
             shed(at: now)
             orders = keepClaims(launches, at: now)
-            if hostStatus.claims != before.claims {
+            if hostStatus.assignments != before.assignments {
                 knowledge.doubtChanges(from: before, to: hostStatus)
                 knowledge.noteServing(hostStatus)
             }
@@ -264,25 +270,25 @@ package struct HostPlacer: Sendable {
 }
 
 extension Limits {
-    package static let heartbeatSpan = MonotonicTime.Span.seconds(1)
+    package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
     /// Of others that a host hears; where there are more hosts, each says it more rarely.
     package static let heartbeatsPerSecond: UInt64 = 100
     /// A host that says nothing for so long is taken for dead. What a cut of 2 s has held up mostly comes in time.
-    package static let hostSilenceSpan = MonotonicTime.Span.milliseconds(3_250)
+    package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
     /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
-    static let unsteadySpan = MonotonicTime.Span.seconds(600)
+    static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
     /// What hosts that are known from the disk have to be heard, after this one has begun.
-    package static let returnSpan = MonotonicTime.Span.seconds(8)
+    package static let returnDuration = MonotonicTime.Duration.seconds(8)
     /// Whoever hasn't looked for so long was asleep, and not the others.
-    package static let placerSleepSpan = MonotonicTime.Span.milliseconds(1_750)
+    package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
     /// A host that was asked to take a slot, and doesn't within this time, is passed over.
-    package static let askSpan = MonotonicTime.Span.seconds(2)
+    package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
     /// What was asked is said for so long after it was taken, so that all have heard of the claim before.
-    package static let settledAskSpan = MonotonicTime.Span.seconds(1)
+    package static let settledAskDuration = MonotonicTime.Duration.seconds(1)
     /// Of two that run the same, the other one goes on for so long after the first is ready.
-    package static let doubledSpan = MonotonicTime.Span.seconds(1)
+    package static let doubledDuration = MonotonicTime.Duration.seconds(1)
     /// A claim without a launch after this time is given up.
-    package static let unstartedSpan = MonotonicTime.Span.seconds(10)
+    package static let unstartedDuration = MonotonicTime.Duration.seconds(10)
     /// A workload that failed here isn't tried again for so long, where others may have it.
-    package static let failureRestSpan = MonotonicTime.Span.seconds(300)
+    package static let failureRestDuration = MonotonicTime.Duration.seconds(300)
 }

@@ -35,11 +35,13 @@ package struct HostStatus: Hashable, Sendable {
         /// It is ready, and hasn't run for long enough to show that its version works.
         package var isOnTrial = false
         /// Nil for the usual ones.
-        var statedSigns: InstanceSigns?
-        package var signs: InstanceSigns { statedSigns ?? InstanceSigns(usualFor: standing) }
+        var statedSigns: InstanceFlags?
+        package var signs: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
-            (self.epoch, self.version, self.standing) = (epoch, version, standing)
+            self.epoch = epoch
+            self.version = version
+            self.standing = standing
         }
 
         /// It is ready, or has done its work.
@@ -79,7 +81,9 @@ package struct HostStatus: Hashable, Sendable {
         package var kind: Kind
 
         package init(version: UInt64, reason: String, kind: Kind = .obstacle) {
-            (self.version, self.reason, self.kind) = (version, reason, kind)
+            self.version = version
+            self.reason = reason
+            self.kind = kind
         }
     }
 
@@ -89,7 +93,10 @@ package struct HostStatus: Hashable, Sendable {
         /// For people who look.
         package var reason: String
 
-        package init(number: UInt64, reason: String) { (self.number, self.reason) = (number, reason) }
+        package init(number: UInt64, reason: String) {
+            self.number = number
+            self.reason = reason
+        }
     }
 
     package var host: String
@@ -97,24 +104,27 @@ package struct HostStatus: Hashable, Sendable {
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = Duty.open
-    package var capacity = PlaceSettings.Reserve()
+    package var capacity = PlacementSettings.Reserve()
     package var labels: [String: String] = [:]
     /// Named volumes that lie here, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
-    package var claims: [Slot: Assignment] = [:]
+    package var assignments: [Slot: Assignment] = [:]
     /// Which host is to take a slot, by the word of this one.
-    package var asks: [Slot: Reservation] = [:]
+    package var reservations: [Slot: Reservation] = [:]
     package var refusals: [WorkloadName: Refusal] = [:]
     package var counts: [WorkloadName: Count] = [:]
     package var setbacks: [Setback] = []
     package var details = Details()
 
-    package init(host: String, begun: UInt64) { (self.host, self.begun) = (host, begun) }
+    package init(host: String, begun: UInt64) {
+        self.host = host
+        self.begun = begun
+    }
 
     func isLater(than other: HostStatus) -> Bool { (begun, number) > (other.begun, other.number) }
 
     /// Whether the host's own properties meet a condition.
-    package func meets(_ condition: PlaceSettings.Condition) -> Bool {
+    package func meets(_ condition: PlacementSettings.Condition) -> Bool {
         var value = condition.label == "host" ? host : labels[condition.label]
         // `zone` and what Kubernetes calls it are one label under several names.
         if value == nil, Zone.labels.contains(condition.label) {
@@ -135,8 +145,8 @@ extension HostStatus {
         static let capacity: UInt64 = 6
         static let labels: UInt64 = 7
         static let volumes: UInt64 = 8
-        static let claims: UInt64 = 9
-        static let asks: UInt64 = 10
+        static let assignments: UInt64 = 9
+        static let reservations: UInt64 = 10
         static let refusals: UInt64 = 11
         /// Passed over by hosts that don't know it.
         static let counts: UInt64 = 64
@@ -152,15 +162,15 @@ extension HostStatus {
         fields.known[Key.capacity] = .array([.unsigned(capacity.memory), .unsigned(capacity.processors)])
         fields.known[Key.labels] = .members(labels, as: CBOR.text)
         fields.known[Key.volumes] = .texts(volumes.sorted())
-        fields.known[Key.claims] = .array(
-            claims.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
+        fields.known[Key.assignments] = .array(
+            assignments.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
                 let numbers = [claim.epoch, claim.version, claim.standing.rawValue].map { CBOR.unsigned($0) }
                 let signs = claim.statedSigns.map { [CBOR.unsigned($0.rawValue)] } ?? []
                 let isLonger = claim.isOnTrial || !signs.isEmpty
                 return .array([slot.item] + numbers + (isLonger ? [CBOR.bool(claim.isOnTrial)] + signs : []))
             })
-        fields.known[Key.asks] = .array(
-            asks.sorted { $0.key < $1.key }.map { slot, ask in
+        fields.known[Key.reservations] = .array(
+            reservations.sorted { $0.key < $1.key }.map { slot, ask in
                 .array([slot.item, .text(ask.host), .unsigned(ask.epoch)])
             })
         fields.known[Key.refusals] = .array(
@@ -201,17 +211,17 @@ extension HostStatus {
         capacity.processors = try amounts.unsigned(1)
         labels = try fields.members(Key.labels, "labels", as: \.asText)
         volumes = Set(try fields.texts(Key.volumes, "volumes"))
-        for item in try fields.array(Key.claims, "claims") {
+        for item in try fields.array(Key.assignments, "claims") {
             let row = try CBORFields(array: item, of: "claims")
             let standing = Assignment.Standing(rawValue: try row.unsigned(3)) ?? .starting
             var claim = try Assignment(epoch: row.unsigned(1), version: row.unsigned(2), standing: standing)
             claim.isOnTrial = row.isTrue(4)
-            claim.statedSigns = row[5]?.asUnsigned.map(InstanceSigns.init(rawValue:))
-            claims[try Slot(row.item(0))] = claim
+            claim.statedSigns = row[5]?.asUnsigned.map(InstanceFlags.init(rawValue:))
+            assignments[try Slot(row.item(0))] = claim
         }
-        for item in try fields.array(Key.asks, "asks") {
+        for item in try fields.array(Key.reservations, "asks") {
             let row = try CBORFields(array: item, of: "asks")
-            asks[try Slot(row.item(0))] = try Reservation(host: row.text(1), epoch: row.unsigned(2))
+            reservations[try Slot(row.item(0))] = try Reservation(host: row.text(1), epoch: row.unsigned(2))
         }
         for item in try fields.array(Key.refusals, "refusals") {
             let row = try CBORFields(array: item, of: "refusals")

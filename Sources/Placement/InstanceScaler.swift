@@ -22,7 +22,8 @@ package struct InstanceScaler: Sendable {
         package var memory: UInt64
 
         package init(processors: UInt64, memory: UInt64) {
-            (self.processors, self.memory) = (processors, memory)
+            self.processors = processors
+            self.memory = memory
         }
     }
 
@@ -36,16 +37,17 @@ package struct InstanceScaler: Sendable {
     /// - Parameter count: how many there are.
     package init(_ count: UInt64, at now: MonotonicTime) {
         self.count = count
-        next = now + Limits.scalingSpan
+        next = now + Limits.scalingDuration
         found = [(now, count)]
     }
 
     /// - Parameter usages: one for each instance that there is to be; nil where it has no figure.
     package mutating func decide(
-        _ usages: [Usage?], _ range: InstanceRange, _ reserve: PlaceSettings.Reserve, at now: MonotonicTime
+        _ usages: [Usage?], _ range: InstanceRange, _ reserve: PlacementSettings.Reserve,
+        at now: MonotonicTime
     ) {
         guard next <= now else { return }
-        next = now + Limits.scalingSpan
+        next = now + Limits.scalingDuration
         let measures: [Measure] = [
             Measure(
                 "processor time", range.processor, reserve.processors, usages.map { $0?.processors }),
@@ -65,16 +67,16 @@ package struct InstanceScaler: Sendable {
         found.append((now, wanted))
         let longest = max(range.upAfter ?? .seconds(0), range.downAfter ?? .seconds(0))
         found.removeAll { now - $0.time > longest && $0.time != now }
-        func recent(_ span: MonotonicTime.Span) -> [UInt64] {
-            found.filter { now - $0.time <= span }.map(\.count)
+        func recent(_ duration: MonotonicTime.Duration) -> [UInt64] {
+            found.filter { now - $0.time <= duration }.map(\.count)
         }
         let before = range.clamped(count)
         count = before
-        if wanted > before, let span = range.upAfter {
+        if wanted > before, let duration = range.upAfter {
             // Nothing is learned from more than that at once.
-            count = min(max(before, recent(span).min() ?? before), max(before * 2, before + 4))
-        } else if wanted < before, let span = range.downAfter {
-            count = min(before, recent(span).max() ?? before)
+            count = min(max(before, recent(duration).min() ?? before), max(before * 2, before + 4))
+        } else if wanted < before, let duration = range.downAfter {
+            count = min(before, recent(duration).max() ?? before)
         }
         if count != wanted { reason += "; \(wanted) would do" }
     }
@@ -96,7 +98,8 @@ private struct Measure {
         let known = usages.compactMap { $0 }
         guard !known.isEmpty else { return nil }
         let used = known.reduce(0, +)
-        let (count, unknown) = (UInt64(usages.count), UInt64(usages.count - known.count))
+        let count = UInt64(usages.count)
+        let unknown = UInt64(usages.count - known.count)
         func ratio(_ used: UInt64, _ count: UInt64) -> Double { Double(used) / Double(aimed * count) }
         let first = ratio(used, UInt64(known.count))
         // Busy means that it uses what it reserves, or what it is to use where that is more.
@@ -122,5 +125,5 @@ extension InstanceScaler {
 }
 
 extension Limits {
-    package static let scalingSpan = MonotonicTime.Span.seconds(15)
+    package static let scalingDuration = MonotonicTime.Duration.seconds(15)
 }

@@ -14,14 +14,17 @@ package struct InstanceStatus: Hashable, Sendable {
     /// - Parameter former: keeps its time where the state is the same, since two clocks never agree to the millisecond.
     package init(_ kept: ManagedWorkload, at now: WallTime, after former: InstanceStatus?) {
         row = ManagedWorkload(
-            workload: kept.workload, source: "", state: kept.state, process: 0, span: .seconds(0),
+            workload: kept.workload, source: "", state: kept.state, process: 0, duration: .seconds(0),
             restarts: kept.restarts, lastEnd: String(kept.lastEnd.prefix(InstanceStatus.textMaximum)))
-        (row.number, row.isUnready, row.nextRun) = (kept.number, kept.isUnready, kept.nextRun)
+        row.number = kept.number
+        row.isUnready = kept.isUnready
+        row.nextRun = kept.nextRun
         row.health = kept.health.map { ManagedWorkload.Health(state: $0.state, reason: "") }
-        let span = Int64(clamping: kept.span.milliseconds)
-        time = WallTime(milliseconds: max(0, now.milliseconds &+ (kept.state == .waiting ? span : -span)))
+        let duration = Int64(clamping: kept.duration.milliseconds)
+        time = WallTime(
+            milliseconds: max(0, now.milliseconds &+ (kept.state == .waiting ? duration : -duration)))
         if let former, former.row == row,
-            span == 0 || (former.time.milliseconds &- time.milliseconds).magnitude < 2_000
+            duration == 0 || (former.time.milliseconds &- time.milliseconds).magnitude < 2_000
         {
             time = former.time
         }
@@ -34,7 +37,8 @@ package struct InstanceStatus: Hashable, Sendable {
     package func row(at now: WallTime) -> ManagedWorkload {
         var row = row
         let since = now.milliseconds &- time.milliseconds
-        row.span = .milliseconds(UInt64(clamping: min(row.state == .waiting ? 0 &- since : since, 1 << 40)))
+        row.duration = .milliseconds(
+            UInt64(clamping: min(row.state == .waiting ? 0 &- since : since, 1 << 40)))
         return row
     }
 
@@ -53,7 +57,8 @@ package struct InstanceStatus: Hashable, Sendable {
             let fields = try CBORFields(array: item)
             let slot = try Slot(fields.item(0))
             row = try ManagedWorkload(
-                workload: slot.workload, source: "", state: fields.choice(1), process: 0, span: .seconds(0),
+                workload: slot.workload, source: "", state: fields.choice(1), process: 0,
+                duration: .seconds(0),
                 restarts: fields.unsigned(3), lastEnd: fields.text(4))
             time = try fields.wallTime(2)
             row.number = slot.number

@@ -8,7 +8,7 @@ package struct PlacedSpec: Hashable, Sendable {
     package var workload: WorkloadName
     /// Another one for each other content.
     package var version: UInt64
-    package var place: PlaceSettings
+    package var placement: PlacementSettings
     /// Named volumes that it has, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
     package var needs: [Need] = []
@@ -19,36 +19,40 @@ package struct PlacedSpec: Hashable, Sendable {
     /// Whether it runs on a host that is cordoned or drained, too: mesh's own services of one host do.
     package var ignoresDuty = false
 
-    package init(workload: WorkloadName, version: UInt64, place: PlaceSettings = PlaceSettings()) {
-        (self.workload, self.version, self.place) = (workload, version, place)
+    package init(workload: WorkloadName, version: UInt64, placement: PlacementSettings = PlacementSettings())
+    {
+        self.workload = workload
+        self.version = version
+        self.placement = placement
     }
 
     package init(_ work: PlacedList.Work) {
-        self.init(workload: work.workload, version: work.version, place: work.place)
-        (volumes, needs) = (Set(work.volumes), work.needs)
+        self.init(workload: work.workload, version: work.version, placement: work.placement)
+        volumes = Set(work.volumes)
+        needs = work.needs
     }
 
     var count: UInt32 {
-        guard !isRemoved, case .number(let number) = place.count else { return 0 }
-        let wanted = isScaled ? place.range?.clamped(scaled ?? number) ?? number : number
+        guard !isRemoved, case .number(let number) = placement.count else { return 0 }
+        let wanted = isScaled ? placement.range?.clamped(scaled ?? number) ?? number : number
         return UInt32(clamping: min(wanted, Limits.instancesMaximum))
     }
 
     /// Whether the next one may be ready before the last one ends.
     var mayOverlap: Bool { count == 1 && mayMove }
 
-    var mayMove: Bool { !place.endsFirst && place.home.isEmpty && volumes.isEmpty }
+    var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
 
     /// Whether the host is its home, and has its volumes. No other host can run it then, so that one does whatever its duty is.
     func hasData(on host: HostStatus) -> Bool {
-        place.home == host.host && !volumes.isDisjoint(with: host.volumes)
+        placement.home == host.host && !volumes.isDisjoint(with: host.volumes)
     }
 
     /// Whether the number of its instances goes by their work.
-    var isScaled: Bool { !isRemoved && place.range != nil && place.count != .number(0) }
+    var isScaled: Bool { !isRemoved && placement.range != nil && placement.count != .number(0) }
 
     /// Whether any instance is to run.
     var isWanted: Bool { count > 0 || isForEachHost }
 
-    var isForEachHost: Bool { !isRemoved && place.count == .eachHost }
+    var isForEachHost: Bool { !isRemoved && placement.count == .eachHost }
 }

@@ -16,7 +16,10 @@ package struct HostPressure: Hashable, Sendable {
     /// False once it has passed, and is only remembered.
     package var isAcute: Bool
 
-    package init(_ cause: Cause, isAcute: Bool) { (self.cause, self.isAcute) = (cause, isAcute) }
+    package init(_ cause: Cause, isAcute: Bool) {
+        self.cause = cause
+        self.isAcute = isAcute
+    }
 
     var item: CBOR { .array([.unsigned(cause.rawValue), .bool(isAcute)]) }
 
@@ -49,7 +52,8 @@ package struct PressureWatch: Sendable {
                 word(after: name, in: memory).flatMap { UInt64($0) }.map { min($0, 1 << 50) << 10 }
             }
             if let available = bytes("MemAvailable:"), let total = bytes("MemTotal:") {
-                (memoryAvailable, memoryTotal) = (available, total)
+                memoryAvailable = available
+                memoryTotal = total
             }
             memoryStall = word(after: "some", in: stalls)?.split(separator: "=").last.flatMap { Double($0) }
         }
@@ -71,7 +75,7 @@ package struct PressureWatch: Sendable {
     private var badSince: MonotonicTime?
     /// The last reading at which it was acute.
     private var acuteAt: MonotonicTime?
-    private var rest = Limits.pressureRestSpan
+    private var rest = Limits.pressureRestDuration
 
     package init() {}
 
@@ -80,27 +84,29 @@ package struct PressureWatch: Sendable {
         badSince = cause == nil ? nil : badSince ?? now
         guard let cause, let badSince,
             pressure?.isAcute == true
-                || now - badSince >= (cause == .disk ? Limits.diskPressureSpan : Limits.memoryPressureSpan)
+                || now - badSince
+                    >= (cause == .disk ? Limits.diskPressureDuration : Limits.memoryPressureDuration)
         else {
             pressure?.isAcute = false
             if let acuteAt, now - acuteAt >= rest { pressure = nil }
             return
         }
         if pressure == nil, let acuteAt {
-            let isRelapse = now - acuteAt < rest + Limits.pressureRelapseSpan
-            rest = isRelapse ? min(rest * 2, Limits.pressureRestMaximum) : Limits.pressureRestSpan
+            let isRelapse = now - acuteAt < rest + Limits.pressureRelapseDuration
+            rest = isRelapse ? min(rest * 2, Limits.pressureRestMaximum) : Limits.pressureRestDuration
         }
-        (pressure, acuteAt) = (HostPressure(cause, isAcute: true), now)
+        pressure = HostPressure(cause, isAcute: true)
+        acuteAt = now
     }
 }
 
 extension Limits {
     /// Readings have to be bad for so long, before they count.
-    static let diskPressureSpan = MonotonicTime.Span.seconds(10)
-    static let memoryPressureSpan = MonotonicTime.Span.seconds(30)
+    static let diskPressureDuration = MonotonicTime.Duration.seconds(10)
+    static let memoryPressureDuration = MonotonicTime.Duration.seconds(30)
     /// How long a host is avoided afterwards, the first time and at most.
-    static let pressureRestSpan = MonotonicTime.Span.seconds(300)
-    static let pressureRestMaximum = MonotonicTime.Span.seconds(86_400)
+    static let pressureRestDuration = MonotonicTime.Duration.seconds(300)
+    static let pressureRestMaximum = MonotonicTime.Duration.seconds(86_400)
     /// Pressure that returns within this time after a rest doubles the next one.
-    static let pressureRelapseSpan = MonotonicTime.Span.seconds(3_600)
+    static let pressureRelapseDuration = MonotonicTime.Duration.seconds(3_600)
 }

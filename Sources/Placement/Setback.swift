@@ -9,7 +9,7 @@ package struct Setback: Hashable, Sendable {
     package enum Cause: Hashable, Sendable {
         /// An instance on this host has ended so, and the former version is back.
         case ended(String)
-        /// The same, with the last words of its check.
+        /// The same, with the last output of its check.
         case unhealthy(String)
         /// It was typed on this host while another one changed the workload, too.
         case overridden(by: String)
@@ -27,7 +27,9 @@ package struct Setback: Hashable, Sendable {
     package var cause: Cause
 
     package init(_ workload: WorkloadName, version: UInt64, _ cause: Cause) {
-        (self.workload, self.version, self.cause) = (workload, version, cause)
+        self.workload = workload
+        self.version = version
+        self.cause = cause
     }
 
     /// Whether another order holds in its place.

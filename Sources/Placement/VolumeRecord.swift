@@ -14,7 +14,7 @@ package struct VolumeRecord: Hashable, Sendable {
         /// When the service was last started on a restored one, and passed its checks.
         package var startTime: UInt64 = 0
         /// A hash of the place and the key that all this is about.
-        package var place = ""
+        package var location = ""
         /// The id of the repository that was found there; empty before that, and in records of earlier releases.
         package var repository = ""
         /// Whether the trouble came after the backup was made. Another backup wouldn't help then.
@@ -51,7 +51,10 @@ package struct VolumeRecord: Hashable, Sendable {
     package var ownClock: UInt64 = 0
     package var takeover: TakeoverNote?
 
-    package init(volumes: [String], epoch: UInt64) { (self.volumes, self.epoch) = (volumes, epoch) }
+    package init(volumes: [String], epoch: UInt64) {
+        self.volumes = volumes
+        self.epoch = epoch
+    }
 
     package var isCopy: Bool { !source.isEmpty }
 
@@ -74,7 +77,7 @@ package struct VolumeRecord: Hashable, Sendable {
             .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
             .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
             .array([
-                .unsigned(backups.startTime), .text(backups.place), .bool(backups.isMade),
+                .unsigned(backups.startTime), .text(backups.location), .bool(backups.isMade),
                 .text(backups.repository),
             ]),
         ])
@@ -113,7 +116,7 @@ extension VolumeRecord.Backups {
             let started = try? more.unsigned(0, below: 1 << 40), let place = more[1]?.asText
         else { return }
         startTime = started
-        self.place = place
+        self.location = place
         isMade = more.isTrue(2)
         repository = more[3]?.asText ?? ""
     }

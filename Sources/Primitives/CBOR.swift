@@ -205,10 +205,18 @@ private struct CBORReader {
         let least: UInt64
         switch info {
         case 0..<24: return UInt64(info)
-        case 24: (byteCount, least) = (1, 24)
-        case 25: (byteCount, least) = (2, 0x100)
-        case 26: (byteCount, least) = (4, 0x1_0000)
-        case 27: (byteCount, least) = (8, 0x1_0000_0000)
+        case 24:
+            byteCount = 1
+            least = 24
+        case 25:
+            byteCount = 2
+            least = 0x100
+        case 26:
+            byteCount = 4
+            least = 0x1_0000
+        case 27:
+            byteCount = 8
+            least = 0x1_0000_0000
         default: throw .unsupported(at: start)
         }
         var value: UInt64 = 0

@@ -139,8 +139,8 @@ extension CBORFields {
 
     /// A duration in milliseconds.
     package func duration(
-        _ key: UInt64, _ name: String? = nil, maximum: MonotonicTime.Span
-    ) throws(CBORError) -> MonotonicTime.Span {
+        _ key: UInt64, _ name: String? = nil, maximum: MonotonicTime.Duration
+    ) throws(CBORError) -> MonotonicTime.Duration {
         .milliseconds(try unsigned(key, name, in: 0...maximum.milliseconds))
     }
 

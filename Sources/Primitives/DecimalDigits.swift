@@ -10,14 +10,18 @@ extension UInt64 {
         into text: UnsafeMutableBufferPointer<UInt8>, at start: Int = 0, width: Int = 1
     ) -> Int {
         var (count, rest) = (1, self / 10)
-        while rest > 0 { (count, rest) = (count &+ 1, rest / 10) }
+        while rest > 0 {
+            count = count &+ 1
+            rest = rest / 10
+        }
         let end = start + Swift.max(count, width)
         precondition(end <= text.count, "no room for a number")
-        var place = end
+        var position = end
         rest = self
-        while place > start {
-            place &-= 1
-            (text[place], rest) = (48 &+ UInt8(truncatingIfNeeded: rest % 10), rest / 10)
+        while position > start {
+            position &-= 1
+            text[position] = 48 &+ UInt8(truncatingIfNeeded: rest % 10)
+            rest = rest / 10
         }
         return end
     }

@@ -13,60 +13,63 @@ package struct GlobPattern: Sendable {
 
     package func matches(_ text: UnsafeRawBufferPointer, ignoringCase: Bool = false) -> Bool {
         guard !text.isEmpty else { return pattern.isEmpty }
-        var (place, index) = (0, 0)
+        var position = 0
+        var index = 0
         // Where to go on when what follows the last `*` doesn't match: that pattern, one byte later.
-        var retry: (place: Int, index: Int)?
+        var retry: (position: Int, index: Int)?
         while index < text.count {
-            if place < pattern.count, pattern[place] == UInt8(ascii: "*") {
-                while place < pattern.count, pattern[place] == UInt8(ascii: "*") { place += 1 }
-                if place == pattern.count { return true }
-                retry = (place, index)
+            if position < pattern.count, pattern[position] == UInt8(ascii: "*") {
+                while position < pattern.count, pattern[position] == UInt8(ascii: "*") { position += 1 }
+                if position == pattern.count { return true }
+                retry = (position, index)
                 continue
             }
-            if place < pattern.count, let next = step(place, text[index], ignoringCase) {
-                place = next
+            if position < pattern.count, let next = step(position, text[index], ignoringCase) {
+                position = next
                 index += 1
                 continue
             }
             guard let again = retry else { return false }
-            retry = (again.place, again.index + 1)
-            (place, index) = (again.place, again.index + 1)
+            retry = (again.position, again.index + 1)
+            position = again.position
+            index = again.index + 1
         }
-        while place < pattern.count, pattern[place] == UInt8(ascii: "*") { place += 1 }
-        return place == pattern.count
+        while position < pattern.count, pattern[position] == UInt8(ascii: "*") { position += 1 }
+        return position == pattern.count
     }
 
-    /// The place after the one at `place`, if that matches the byte.
-    private func step(_ place: Int, _ byte: UInt8, _ ignoringCase: Bool) -> Int? {
+    /// The place after the one at `position`, if that matches the byte.
+    private func step(_ index: Int, _ byte: UInt8, _ ignoringCase: Bool) -> Int? {
         func fold(_ byte: UInt8) -> UInt8 { ignoringCase ? byte.lowercased : byte }
-        switch pattern[place] {
-        case UInt8(ascii: "?"): return place + 1
-        case UInt8(ascii: "["): return classEnd(place + 1, fold(byte), fold)
-        case UInt8(ascii: "\\") where place + 1 < pattern.count:
-            return fold(pattern[place + 1]) == fold(byte) ? place + 2 : nil
-        default: return fold(pattern[place]) == fold(byte) ? place + 1 : nil
+        switch pattern[index] {
+        case UInt8(ascii: "?"): return index + 1
+        case UInt8(ascii: "["): return classEnd(index + 1, fold(byte), fold)
+        case UInt8(ascii: "\\") where index + 1 < pattern.count:
+            return fold(pattern[index + 1]) == fold(byte) ? index + 2 : nil
+        default: return fold(pattern[index]) == fold(byte) ? index + 1 : nil
         }
     }
 
     private func classEnd(_ start: Int, _ byte: UInt8, _ fold: (UInt8) -> UInt8) -> Int? {
-        var place = start
-        let isNegated = place < pattern.count && pattern[place] == UInt8(ascii: "^")
-        if isNegated { place += 1 }
+        var position = start
+        let isNegated = position < pattern.count && pattern[position] == UInt8(ascii: "^")
+        if isNegated { position += 1 }
         var isIn = false
         // A class that isn't closed ends with the pattern.
-        while place < pattern.count, pattern[place] != UInt8(ascii: "]") {
-            if pattern[place] == UInt8(ascii: "\\"), place + 1 < pattern.count {
-                place += 1
-                if pattern[place] == byte { isIn = true }
-            } else if place + 2 < pattern.count, pattern[place + 1] == UInt8(ascii: "-") {
-                let (a, b) = (fold(pattern[place]), fold(pattern[place + 2]))
+        while position < pattern.count, pattern[position] != UInt8(ascii: "]") {
+            if pattern[position] == UInt8(ascii: "\\"), position + 1 < pattern.count {
+                position += 1
+                if pattern[position] == byte { isIn = true }
+            } else if position + 2 < pattern.count, pattern[position + 1] == UInt8(ascii: "-") {
+                let a = fold(pattern[position])
+                let b = fold(pattern[position + 2])
                 if byte >= min(a, b), byte <= max(a, b) { isIn = true }
-                place += 2
-            } else if fold(pattern[place]) == byte {
+                position += 2
+            } else if fold(pattern[position]) == byte {
                 isIn = true
             }
-            place += 1
+            position += 1
         }
-        return isIn != isNegated ? min(place + 1, pattern.count) : nil
+        return isIn != isNegated ? min(position + 1, pattern.count) : nil
     }
 }

@@ -10,38 +10,38 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
         left.nanoseconds < right.nanoseconds
     }
 
-    @inlinable package static func + (time: MonotonicTime, span: Span) -> MonotonicTime {
-        MonotonicTime(nanoseconds: time.nanoseconds &+ span.nanoseconds)
+    @inlinable package static func + (time: MonotonicTime, duration: Duration) -> MonotonicTime {
+        MonotonicTime(nanoseconds: time.nanoseconds &+ duration.nanoseconds)
     }
 
     /// The span from `earlier` to `later`; zero where they stand the other way round.
-    @inlinable package static func - (later: MonotonicTime, earlier: MonotonicTime) -> Span {
-        Span(nanoseconds: later > earlier ? later.nanoseconds - earlier.nanoseconds : 0)
+    @inlinable package static func - (later: MonotonicTime, earlier: MonotonicTime) -> Duration {
+        Duration(nanoseconds: later > earlier ? later.nanoseconds - earlier.nanoseconds : 0)
     }
 
     /// A length of time, never negative.
-    package struct Span: Hashable, Comparable, Sendable {
+    package struct Duration: Hashable, Comparable, Sendable {
         package var nanoseconds: UInt64
         @inlinable package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
-        @inlinable package static func milliseconds(_ count: UInt64) -> Span {
-            Span(nanoseconds: count * 1_000_000)
+        @inlinable package static func milliseconds(_ count: UInt64) -> Duration {
+            Duration(nanoseconds: count * 1_000_000)
         }
-        @inlinable package static func seconds(_ count: UInt64) -> Span {
-            Span(nanoseconds: count * 1_000_000_000)
+        @inlinable package static func seconds(_ count: UInt64) -> Duration {
+            Duration(nanoseconds: count * 1_000_000_000)
         }
-        @inlinable package static func < (left: Span, right: Span) -> Bool {
+        @inlinable package static func < (left: Duration, right: Duration) -> Bool {
             left.nanoseconds < right.nanoseconds
         }
         /// Stops at the end of the scale.
-        @inlinable package static func + (left: Span, right: Span) -> Span {
+        @inlinable package static func + (left: Duration, right: Duration) -> Duration {
             let (sum, over) = left.nanoseconds.addingReportingOverflow(right.nanoseconds)
-            return Span(nanoseconds: over ? .max : sum)
+            return Duration(nanoseconds: over ? .max : sum)
         }
-        @inlinable package static func * (span: Span, factor: UInt64) -> Span {
-            Span(nanoseconds: span.nanoseconds * factor)
+        @inlinable package static func * (duration: Duration, factor: UInt64) -> Duration {
+            Duration(nanoseconds: duration.nanoseconds * factor)
         }
-        @inlinable package static func / (span: Span, divisor: UInt64) -> Span {
-            Span(nanoseconds: span.nanoseconds / divisor)
+        @inlinable package static func / (duration: Duration, divisor: UInt64) -> Duration {
+            Duration(nanoseconds: duration.nanoseconds / divisor)
         }
         @inlinable package var milliseconds: UInt64 { nanoseconds / 1_000_000 }
         @inlinable package var seconds: Double { Double(nanoseconds) / 1e9 }
@@ -66,13 +66,13 @@ package struct WallTime: Hashable, Comparable, Sendable {
     @inlinable package var seconds: Int64 { milliseconds / 1000 }
 
     /// Stops at the ends of the scale, rather than run over them.
-    @inlinable package static func + (time: WallTime, span: MonotonicTime.Span) -> WallTime {
-        let (sum, over) = time.milliseconds.addingReportingOverflow(Int64(span.milliseconds))
+    @inlinable package static func + (time: WallTime, duration: MonotonicTime.Duration) -> WallTime {
+        let (sum, over) = time.milliseconds.addingReportingOverflow(Int64(duration.milliseconds))
         return WallTime(milliseconds: over ? .max : sum)
     }
 
-    @inlinable package static func - (time: WallTime, span: MonotonicTime.Span) -> WallTime {
-        let (difference, over) = time.milliseconds.subtractingReportingOverflow(Int64(span.milliseconds))
+    @inlinable package static func - (time: WallTime, duration: MonotonicTime.Duration) -> WallTime {
+        let (difference, over) = time.milliseconds.subtractingReportingOverflow(Int64(duration.milliseconds))
         return WallTime(milliseconds: over ? .min : difference)
     }
 

@@ -8,7 +8,9 @@ package struct DHTKey: Hashable, Comparable, Sendable {
     private let low: UInt32
 
     private init(_ high: UInt64, _ middle: UInt64, _ low: UInt32) {
-        (self.high, self.middle, self.low) = (high, middle, low)
+        self.high = high
+        self.middle = middle
+        self.low = low
     }
 
     package static let byteCount = 20
@@ -62,26 +64,26 @@ package struct DHTKey: Hashable, Comparable, Sendable {
 extension DHTKey {
     /// A node's key may be bound to its address (BEP-42), so that nobody takes places near a key of his choice. Those of
     /// local networks needn't be.
-    func isBound(to place: Place) -> Bool {
-        guard place.reach == .everywhere else { return true }
-        let wanted = DHTKey.binding(of: place, chance: UInt8(truncatingIfNeeded: low))
+    func isBound(to endpoint: DHTEndpoint) -> Bool {
+        guard endpoint.reach == .everywhere else { return true }
+        let wanted = DHTKey.binding(of: endpoint, chance: UInt8(truncatingIfNeeded: low))
         return UInt32(truncatingIfNeeded: high >> 32) >> 11 == wanted >> 11
     }
 
     /// A key of one's own at this address.
-    package init(at place: Place, using numbers: inout some RandomNumberGenerator) {
+    package init(at endpoint: DHTEndpoint, using numbers: inout some RandomNumberGenerator) {
         let free = DHTKey(using: &numbers)
-        let binding = DHTKey.binding(of: place, chance: UInt8(truncatingIfNeeded: free.low))
+        let binding = DHTKey.binding(of: endpoint, chance: UInt8(truncatingIfNeeded: free.low))
         let first = UInt64(binding >> 11) << 43 | free.high & (1 << 43 - 1)
         self.init(first, free.middle, free.low)
     }
 
     /// Its first 21 bits count.
-    private static func binding(of place: Place, chance: UInt8) -> UInt32 {
+    private static func binding(of endpoint: DHTEndpoint, chance: UInt8) -> UInt32 {
         let mask: [UInt8] =
-            place.isIPv4
+            endpoint.isIPv4
             ? [0x03, 0x0F, 0x3F, 0xFF] : [0x01, 0x03, 0x07, 0x0F, 0x1F, 0x3F, 0x7F, 0xFF]
-        var bytes = zip(place.compact, mask).map { $0 & $1 }
+        var bytes = zip(endpoint.compact, mask).map { $0 & $1 }
         bytes[0] |= (chance & 7) << 5
         return CRC32C.checksum(bytes)
     }

@@ -12,7 +12,7 @@ package struct DHTMessage: Hashable, Sendable {
     package struct Answer: Hashable, Sendable {
         package var key: DHTKey
         package var nodes: [DHTContact] = []
-        package var peers: [Place] = []
+        package var peers: [DHTEndpoint] = []
         package var token: [UInt8]?
 
         package init(_ key: DHTKey) { self.key = key }
@@ -30,15 +30,16 @@ package struct DHTMessage: Hashable, Sendable {
     package var content: Content
 
     package init(_ transaction: [UInt8], _ content: Content) {
-        (self.transaction, self.content) = (transaction, content)
+        self.transaction = transaction
+        self.content = content
     }
 }
 
 // MARK: - Writing
 
 extension DHTMessage {
-    /// - Parameter place: of the reader, who may not know its address.
-    package func encoded(to place: Place) -> [UInt8] {
+    /// - Parameter endpoint: of the reader, who may not know its address.
+    package func encoded(to endpoint: DHTEndpoint) -> [UInt8] {
         let transaction = Bencode.bytes(transaction)
         switch content {
         case .question(let question, let key, let onlyAsks):
@@ -48,15 +49,15 @@ extension DHTMessage {
                 "y": .text("q"),
             ]).encoded()
         case .answer(let answer):
-            let nodes = answer.nodes.flatMap { $0.key.bytes + $0.place.compact }
+            let nodes = answer.nodes.flatMap { $0.key.bytes + $0.endpoint.compact }
             let facts = Bencode.dictionary([
                 "id": .bytes(answer.key.bytes),
-                place.isIPv4 ? "nodes" : "nodes6": nodes.isEmpty ? nil : .bytes(nodes),
+                endpoint.isIPv4 ? "nodes" : "nodes6": nodes.isEmpty ? nil : .bytes(nodes),
                 "token": answer.token.map { .bytes($0) },
                 "values": answer.peers.isEmpty ? nil : .list(answer.peers.map { .bytes($0.compact) }),
             ])
             return Bencode.dictionary([
-                "ip": .bytes(place.compact), "r": facts, "t": transaction, "y": .text("r"),
+                "ip": .bytes(endpoint.compact), "r": facts, "t": transaction, "y": .text("r"),
             ]).encoded()
         case .refusal(let code):
             return Bencode.dictionary([
@@ -146,20 +147,20 @@ extension DHTMessage.Answer {
         self.key = key
         for (name, isIPv4) in [("nodes", true), ("nodes6", false)] {
             guard let bytes = facts[name]?.bytes else { continue }
-            let size = DHTKey.byteCount + Place.byteCount(isIPv4: isIPv4)
+            let size = DHTKey.byteCount + DHTEndpoint.byteCount(isIPv4: isIPv4)
             for start in stride(from: 0, to: bytes.count - size + 1, by: size)
                 .prefix(RendezvousLimits.nodesOfAnswerMaximum)
             {
                 let middle = start + DHTKey.byteCount
                 if let key = DHTKey(bytes[start..<middle]),
-                    let place = Place(compact: bytes[middle..<start + size])
+                    let endpoint = DHTEndpoint(compact: bytes[middle..<start + size])
                 {
-                    nodes.append(DHTContact(key, place))
+                    nodes.append(DHTContact(key, endpoint))
                 }
             }
         }
         peers = (facts["values"]?.list ?? []).prefix(RendezvousLimits.peersOfAnswerMaximum)
-            .compactMap { $0.bytes.flatMap { Place(compact: $0) } }
+            .compactMap { $0.bytes.flatMap { DHTEndpoint(compact: $0) } }
         token = facts["token"]?.bytes.flatMap {
             $0.count <= RendezvousLimits.tokenBytesMaximum ? $0 : nil
         }

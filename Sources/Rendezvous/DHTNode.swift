@@ -1,4 +1,4 @@
-// A node of BitTorrent's hash table, for one family of addresses: finds who has announced himself under a key, and
+// A node of the DHT, for one family of addresses: finds who has announced himself under a key, and
 // announces this host there.
 //
 // Theory of operation
@@ -16,9 +16,9 @@ import Primitives
 
 package struct DHTNode: Sendable {
     package enum Effect: Hashable, Sendable {
-        case send([UInt8], to: Place)
+        case send([UInt8], to: DHTEndpoint)
         /// One node has named them.
-        case found([Place], under: DHTKey)
+        case found([DHTEndpoint], under: DHTKey)
         case ended(DHTKey, Outcome)
     }
 
@@ -29,7 +29,9 @@ package struct DHTNode: Sendable {
         package var kept = 0
 
         package init(asked: Int = 0, answered: Int = 0, kept: Int = 0) {
-            (self.asked, self.answered, self.kept) = (asked, answered, kept)
+            self.asked = asked
+            self.answered = answered
+            self.kept = kept
         }
     }
 
@@ -41,14 +43,14 @@ package struct DHTNode: Sendable {
     }
 
     private struct Question {
-        let place: Place
+        let endpoint: DHTEndpoint
         let purpose: Purpose
         /// It hasn't been answered in time for the next one.
         var isLate = false
     }
 
     private enum Timer: Hashable {
-        case patience(UInt32)
+        case timeout(UInt32)
         case answer(UInt32)
         case upkeep
     }
@@ -56,14 +58,14 @@ package struct DHTNode: Sendable {
     package let key: DHTKey
     private let serves: Bool
     private var nodes: KnownNodes
-    private var entries: [Place] = []
+    private var entries: [DHTEndpoint] = []
     private var questions: [UInt32: Question] = [:]
     private var searches: [DHTKey: Search] = [:]
     /// Announcements that are on their way.
     private var announced: [DHTKey: (open: Int, outcome: Outcome)] = [:]
     private var timers = TimerQueue<Timer, MonotonicTime>()
     private var store: PeerStore
-    private var allowance = Allowance(
+    private var allowance = TokenBucket(
         burst: RendezvousLimits.questionsBurst, perSecond: RendezvousLimits.questionsPerSecond)
 
     /// - Parameter serves: answers others, and keeps what they announce.
@@ -77,12 +79,12 @@ package struct DHTNode: Sendable {
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
 
     /// Those heard last come first.
-    package var knownPlaces: [Place] { nodes.places }
+    package var knownEndpoints: [DHTEndpoint] { nodes.endpoints }
     package var knownCount: Int { nodes.count }
     package var storedKeyCount: Int { store.keyCount }
 
     /// Where to begin while no node is known.
-    package mutating func begin(at entries: [Place]) {
+    package mutating func begin(at entries: [DHTEndpoint]) {
         self.entries = Array(entries.filter { $0.reach != nil }.prefix(RendezvousLimits.entriesMaximum))
     }
 
@@ -124,9 +126,9 @@ package struct DHTNode: Sendable {
             let step = search.next()
             searches[target] = search
             switch step {
-            case .ask(let place):
+            case .ask(let endpoint):
                 let question: DHTMessage.Question = target == key ? .nodes(near: key) : .peers(of: target)
-                effects.append(ask(question, place, for: .search(target), at: now, using: &numbers))
+                effects.append(ask(question, endpoint, for: .search(target), at: now, using: &numbers))
             case .wait: return effects
             case .done:
                 searches[target] = nil
@@ -140,59 +142,59 @@ package struct DHTNode: Sendable {
         _ search: Search, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         let outcome = Outcome(asked: search.asked, answered: search.answered)
-        let keepers = search.port == nil ? [] : search.keepers
-        guard let port = search.port, !keepers.isEmpty, announced[search.target] == nil else {
+        let holders = search.port == nil ? [] : search.holders
+        guard let port = search.port, !holders.isEmpty, announced[search.target] == nil else {
             return [.ended(search.target, outcome)]
         }
-        announced[search.target] = (keepers.count, outcome)
-        return keepers.map { keeper in
+        announced[search.target] = (holders.count, outcome)
+        return holders.map { holder in
             ask(
-                .announce(search.target, port: port, token: keeper.token), keeper.place,
+                .announce(search.target, port: port, token: holder.token), holder.endpoint,
                 for: .announcement(search.target), at: now, using: &numbers)
         }
     }
 
     private mutating func ask(
-        _ question: DHTMessage.Question, _ place: Place, for purpose: Purpose, at now: MonotonicTime,
+        _ question: DHTMessage.Question, _ endpoint: DHTEndpoint, for purpose: Purpose, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
     ) -> Effect {
         var number: UInt32
         repeat { number = numbers.next() } while questions[number] != nil
-        questions[number] = Question(place: place, purpose: purpose)
-        timers.set(.patience(number), at: now + RendezvousLimits.patience)
-        timers.set(.answer(number), at: now + RendezvousLimits.answerSpan)
+        questions[number] = Question(endpoint: endpoint, purpose: purpose)
+        timers.set(.timeout(number), at: now + RendezvousLimits.timeout)
+        timers.set(.answer(number), at: now + RendezvousLimits.answerTimeout)
         let message = DHTMessage(
             number.bigEndianBytes, .question(question, of: key, onlyAsks: !serves))
-        return .send(message.encoded(to: place), to: place)
+        return .send(message.encoded(to: endpoint), to: endpoint)
     }
 
     // MARK: What comes
 
     package mutating func receive(
-        _ datagram: [UInt8], from place: Place, at now: MonotonicTime,
+        _ datagram: [UInt8], from endpoint: DHTEndpoint, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         guard let message = DHTMessage(datagram) else { return [] }
         if case .question(let question, let key, let onlyAsks) = message.content {
             guard serves, allowance.take(at: now) else { return [] }
             return answer(
-                question, DHTContact(key, place), onlyAsks: onlyAsks, message.transaction, at: now,
+                question, DHTContact(key, endpoint), onlyAsks: onlyAsks, message.transaction, at: now,
                 using: &numbers)
         }
         guard let number = UInt32(bigEndianBytes: message.transaction),
-            let question = questions[number], question.place == place
+            let question = questions[number], question.endpoint == endpoint
         else { return [] }
         forget(number)
         guard case .answer(let answer) = message.content else {
             return conclude(question, answer: nil, at: now, using: &numbers)
         }
-        nodes.heard(DHTContact(answer.key, place), at: now)
+        nodes.heard(DHTContact(answer.key, endpoint), at: now)
         return conclude(question, answer: answer, at: now, using: &numbers)
     }
 
     private mutating func forget(_ number: UInt32) {
         questions[number] = nil
-        timers.remove(.patience(number))
+        timers.remove(.timeout(number))
         timers.remove(.answer(number))
     }
 
@@ -211,15 +213,15 @@ package struct DHTNode: Sendable {
             return open > 0 ? [] : [.ended(target, outcome)]
         case .search(let target):
             guard let answer else {
-                searches[target]?.missed(question.place)
+                searches[target]?.missed(question.endpoint)
                 return proceed(target, at: now, using: &numbers)
             }
-            searches[target]?.answered(DHTContact(answer.key, question.place), token: answer.token)
+            searches[target]?.answered(DHTContact(answer.key, question.endpoint), token: answer.token)
             for contact in answer.nodes
-            where question.place.mayName(contact.place) && contact.key != key
-                && contact.place.isIPv4 == question.place.isIPv4
+            where question.endpoint.mayName(contact.endpoint) && contact.key != key
+                && contact.endpoint.isIPv4 == question.endpoint.isIPv4
             { searches[target]?.add(contact) }
-            let peers = answer.peers.filter { question.place.mayName($0) }
+            let peers = answer.peers.filter { question.endpoint.mayName($0) }
             return (peers.isEmpty ? [] : [.found(peers, under: target)])
                 + proceed(target, at: now, using: &numbers)
         }
@@ -237,21 +239,21 @@ package struct DHTNode: Sendable {
         case .peers(let target):
             answer.nodes = nodes.nearest(target, RendezvousLimits.nearest)
             answer.peers = store.peers(of: target, at: now, using: &numbers)
-            answer.token = store.token(for: contact.place, at: now, using: &numbers)
+            answer.token = store.token(for: contact.endpoint, at: now, using: &numbers)
         case .announce(let target, let port, let token):
-            let peer = port.map { contact.place.with(port: $0) } ?? contact.place
-            if !store.isValid(token, from: contact.place) {
+            let peer = port.map { contact.endpoint.with(port: $0) } ?? contact.endpoint
+            if !store.isValid(token, from: contact.endpoint) {
                 content = .refusal(code: 203)
             } else if !store.keep(peer, under: target, at: now) {
                 content = .refusal(code: 202)
             }
         }
         let reply = DHTMessage(transaction, content ?? .answer(answer))
-        var effects: [Effect] = [.send(reply.encoded(to: contact.place), to: contact.place)]
+        var effects: [Effect] = [.send(reply.encoded(to: contact.endpoint), to: contact.endpoint)]
         // Its address may be a lie, until it answers there.
-        let isWelcome = !onlyAsks && contact.place.reach != nil && nodes.hasRoom(for: contact, at: now)
-        if isWelcome, !questions.values.contains(where: { $0.place == contact.place }) {
-            effects.append(ask(.ping, contact.place, for: .acquaintance, at: now, using: &numbers))
+        let isWelcome = !onlyAsks && contact.endpoint.reach != nil && nodes.hasRoom(for: contact, at: now)
+        if isWelcome, !questions.values.contains(where: { $0.endpoint == contact.endpoint }) {
+            effects.append(ask(.ping, contact.endpoint, for: .acquaintance, at: now, using: &numbers))
         }
         return effects
     }
@@ -264,7 +266,7 @@ package struct DHTNode: Sendable {
         var effects: [Effect] = []
         while let timer = timers.popDue(at: now) {
             switch timer {
-            case .patience(let number):
+            case .timeout(let number):
                 questions[number]?.isLate = true
                 if case .search(let target)? = questions[number]?.purpose {
                     effects += proceed(target, at: now, using: &numbers)
@@ -272,7 +274,7 @@ package struct DHTNode: Sendable {
             case .answer(let number):
                 guard let question = questions[number] else { continue }
                 forget(number)
-                nodes.missed(question.place)
+                nodes.missed(question.endpoint)
                 effects += conclude(question, answer: nil, at: now, using: &numbers)
             case .upkeep: effects += join(at: now, using: &numbers)
             }

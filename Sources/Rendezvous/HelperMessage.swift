@@ -5,7 +5,7 @@ import Primitives
 /// To the process, which knows neither names nor keys: to it the sought are 20 bytes.
 package enum RendezvousOrder: Hashable, Sendable {
     /// Where to begin while no node is known.
-    case begin(at: [Place])
+    case begin(at: [DHTEndpoint])
     /// Looks for whoever is there.
     ///
     /// - Parameter port: announces this host, with this port; nil: only looks.
@@ -14,7 +14,7 @@ package enum RendezvousOrder: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .begin(let places): [.unsigned(1), places.item]
+            case .begin(let endpoints): [.unsigned(1), endpoints.item]
             case .search(let key, let port):
                 [.unsigned(2), .bytes(key.bytes), .unsigned(UInt64(port ?? 0))]
             }
@@ -25,8 +25,10 @@ package enum RendezvousOrder: Hashable, Sendable {
         guard let (kind, fields) = try? CBORFields.message(bytes) else { return nil }
         switch (kind, fields.count) {
         case (1, 1):
-            guard let places = [Place](fields[0], atMost: RendezvousLimits.entriesMaximum) else { return nil }
-            self = .begin(at: places)
+            guard let endpoints = [DHTEndpoint](fields[0], atMost: RendezvousLimits.entriesMaximum) else {
+                return nil
+            }
+            self = .begin(at: endpoints)
         case (2, 2):
             guard let key = try? DHTKey(fields.bytes(0)), let port = try? fields.integer(1, as: UInt16.self)
             else { return nil }
@@ -39,19 +41,19 @@ package enum RendezvousOrder: Hashable, Sendable {
 /// From the process.
 package enum RendezvousReport: Hashable, Sendable {
     /// One node of the hash table has named them.
-    case found([Place], under: DHTKey)
+    case found([DHTEndpoint], under: DHTKey)
     case ended(DHTKey, DHTNode.Outcome)
     /// The nodes by which to begin next time, and how many there are in all.
-    case knows([Place], count: Int)
+    case knows([DHTEndpoint], count: Int)
 
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .found(let places, let key): [.unsigned(1), .bytes(key.bytes), places.item]
+            case .found(let endpoints, let key): [.unsigned(1), .bytes(key.bytes), endpoints.item]
             case .ended(let key, let outcome):
                 [.unsigned(2), .bytes(key.bytes)]
                     + [outcome.asked, outcome.answered, outcome.kept].map { .unsigned(UInt64($0)) }
-            case .knows(let places, let count): [.unsigned(3), places.item, .unsigned(UInt64(count))]
+            case .knows(let endpoints, let count): [.unsigned(3), endpoints.item, .unsigned(UInt64(count))]
             }
         return CBOR.array(items).encoded()
     }
@@ -62,24 +64,25 @@ package enum RendezvousReport: Hashable, Sendable {
         let key = try? DHTKey(fields.bytes(0))
         switch (kind, fields.count) {
         case (1, 2):
-            guard let key, let places = [Place](fields[1], atMost: RendezvousLimits.peersOfAnswerMaximum)
+            guard let key,
+                let endpoints = [DHTEndpoint](fields[1], atMost: RendezvousLimits.peersOfAnswerMaximum)
             else { return nil }
-            self = .found(places, under: key)
+            self = .found(endpoints, under: key)
         case (2, 4):
             guard let key, let asked = number(1), let answered = number(2), let kept = number(3)
             else { return nil }
             self = .ended(key, DHTNode.Outcome(asked: asked, answered: answered, kept: kept))
         case (3, 2):
-            guard let places = [Place](fields[0], atMost: RendezvousLimits.entriesMaximum),
+            guard let endpoints = [DHTEndpoint](fields[0], atMost: RendezvousLimits.entriesMaximum),
                 let count = number(1)
             else { return nil }
-            self = .knows(places, count: count)
+            self = .knows(endpoints, count: count)
         default: return nil
         }
     }
 }
 
-extension [Place] {
+extension [DHTEndpoint] {
     /// One behind the other, IPv4 and IPv6 apart.
     package var item: CBOR {
         .array([
@@ -91,11 +94,11 @@ extension [Place] {
         guard let lists = item?.asArray, lists.count == 2 else { return nil }
         self = []
         for (list, isIPv4) in zip(lists, [true, false]) {
-            let size = Place.byteCount(isIPv4: isIPv4)
+            let size = DHTEndpoint.byteCount(isIPv4: isIPv4)
             guard let bytes = list.asBytes, bytes.count % size == 0 else { return nil }
             for start in stride(from: 0, to: bytes.count, by: size) {
-                guard let place = Place(compact: bytes[start..<start + size]) else { return nil }
-                append(place)
+                guard let endpoint = DHTEndpoint(compact: bytes[start..<start + size]) else { return nil }
+                append(endpoint)
             }
         }
         guard self.count <= count else { return nil }

@@ -20,8 +20,9 @@ struct KnownNodes: Sendable {
     var count: Int { entries.count }
 
     /// Those heard last come first.
-    var places: [Place] {
-        entries.sorted { $0.isSilent == $1.isSilent ? $0.heard > $1.heard : $1.isSilent }.map(\.contact.place)
+    var endpoints: [DHTEndpoint] {
+        entries.sorted { $0.isSilent == $1.isSilent ? $0.heard > $1.heard : $1.isSilent }.map(
+            \.contact.endpoint)
     }
 
     /// It has answered. Whoever is known stays, as long as it answers, too.
@@ -35,9 +36,9 @@ struct KnownNodes: Sendable {
         guard hasRoom(for: contact, at: now) else { return }
         let bucket = own.commonBits(with: contact.key)
         // One address has one place, or whoever answers under many keys would be all that is known.
-        let isLocal = contact.place.reach == .ownHost
+        let isLocal = contact.endpoint.reach == .ownHost
         entries.removeAll {
-            $0.contact.key == contact.key || !isLocal && $0.contact.place.hasAddress(of: contact.place)
+            $0.contact.key == contact.key || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
         }
         if bucketIsFull(bucket), let old = replaceable(in: bucket, at: now) { entries.remove(at: old) }
         entries.append(Entry(contact: contact, bucket: bucket, heard: now))
@@ -49,7 +50,8 @@ struct KnownNodes: Sendable {
         for entry in entries {
             let isRival =
                 entry.contact.key == contact.key
-                || entry.contact.place.hasAddress(of: contact.place) && contact.place.reach != .ownHost
+                || entry.contact.endpoint.hasAddress(of: contact.endpoint)
+                    && contact.endpoint.reach != .ownHost
             if isRival { return isReplaceable(entry, at: now) }
         }
         let bucket = own.commonBits(with: contact.key)
@@ -57,8 +59,8 @@ struct KnownNodes: Sendable {
         return entries.count < RendezvousLimits.knownNodesMaximum
     }
 
-    mutating func missed(_ place: Place) {
-        guard let index = entries.firstIndex(where: { $0.contact.place == place }) else { return }
+    mutating func missed(_ endpoint: DHTEndpoint) {
+        guard let index = entries.firstIndex(where: { $0.contact.endpoint == endpoint }) else { return }
         if entries[index].isSilent { entries.remove(at: index) } else { entries[index].isSilent = true }
     }
 

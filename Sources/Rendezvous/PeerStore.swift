@@ -3,7 +3,7 @@
 import Primitives
 
 struct PeerStore: Sendable {
-    private var peers: [DHTKey: [Place: MonotonicTime]] = [:]
+    private var peers: [DHTKey: [DHTEndpoint: MonotonicTime]] = [:]
     private var swept: MonotonicTime?
     /// This one's tokens, and the one's before it, are good.
     private var secrets: (current: UInt64, last: UInt64)
@@ -14,21 +14,21 @@ struct PeerStore: Sendable {
     var keyCount: Int { peers.count }
 
     /// False where there is no room.
-    mutating func keep(_ place: Place, under key: DHTKey, at now: MonotonicTime) -> Bool {
+    mutating func keep(_ endpoint: DHTEndpoint, under key: DHTKey, at now: MonotonicTime) -> Bool {
         sweep(at: now)
-        let isNew = peers[key]?[place] == nil
+        let isNew = peers[key]?[endpoint] == nil
         guard !isNew || peers[key, default: [:]].count < RendezvousLimits.storedPeersMaximum else {
             return false
         }
         guard peers[key] != nil || peers.count < RendezvousLimits.storedKeysMaximum else { return false }
-        peers[key, default: [:]][place] = now + RendezvousLimits.announcementLife
+        peers[key, default: [:]][endpoint] = now + RendezvousLimits.announcementLife
         return true
     }
 
     /// Where there are more than fit an answer: any of them.
     func peers(
         of key: DHTKey, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
-    ) -> [Place] {
+    ) -> [DHTEndpoint] {
         let all = (peers[key] ?? [:]).filter { $0.value > now }.keys.sorted {
             $0.compact.lexicographicallyPrecedes($1.compact)
         }
@@ -47,23 +47,23 @@ struct PeerStore: Sendable {
 
     /// Who shows it has been answered at this address, and so is there.
     mutating func token(
-        for place: Place, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
+        for endpoint: DHTEndpoint, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [UInt8] {
         if let secretEnds, secretEnds <= now { secrets = (numbers.next(), secrets.current) }
-        if secretEnds.map({ $0 <= now }) ?? true { secretEnds = now + RendezvousLimits.tokenSpan }
-        return PeerStore.token(for: place, secrets.current)
+        if secretEnds.map({ $0 <= now }) ?? true { secretEnds = now + RendezvousLimits.tokenDuration }
+        return PeerStore.token(for: endpoint, secrets.current)
     }
 
-    func isValid(_ token: [UInt8], from place: Place) -> Bool {
-        token == PeerStore.token(for: place, secrets.current)
-            || token == PeerStore.token(for: place, secrets.last)
+    func isValid(_ token: [UInt8], from endpoint: DHTEndpoint) -> Bool {
+        token == PeerStore.token(for: endpoint, secrets.current)
+            || token == PeerStore.token(for: endpoint, secrets.last)
     }
 
-    /// By Swift's own hash, a SipHash whose key each process draws anew.
-    private static func token(for place: Place, _ secret: UInt64) -> [UInt8] {
+    /// By Swift's own hash, a SipHash whose key each process draws again.
+    private static func token(for endpoint: DHTEndpoint, _ secret: UInt64) -> [UInt8] {
         var hasher = Hasher()
         hasher.combine(secret)
-        hasher.combine(place.compact.dropLast(2).map { $0 })
+        hasher.combine(endpoint.compact.dropLast(2).map { $0 })
         let hash = UInt64(bitPattern: Int64(hasher.finalize()))
         return (0..<8).map { UInt8(truncatingIfNeeded: hash >> (8 * $0)) }
     }

@@ -21,8 +21,8 @@ package enum RendezvousLimits {
     /// Questions of one search that are open at once.
     static let questionsAtOnce = 4
     /// A node that hasn't answered by then doesn't hold the next question up.
-    static let patience = MonotonicTime.Span.seconds(1)
-    static let answerSpan = MonotonicTime.Span.seconds(4)
+    static let timeout = MonotonicTime.Duration.seconds(1)
+    static let answerTimeout = MonotonicTime.Duration.seconds(4)
     static let questionsOfSearchMaximum = 128
     static let questionsToUnboundMaximum = 48
     static let candidatesMaximum = 256
@@ -34,13 +34,13 @@ package enum RendezvousLimits {
     // MARK: Answering
 
     /// A node that hasn't been heard for so long gives its place to another.
-    static let nodeLife = MonotonicTime.Span.seconds(15 * 60)
+    static let nodeLife = MonotonicTime.Duration.seconds(15 * 60)
     static let questionsBurst = 200
     static let questionsPerSecond: UInt64 = 50
     static let storedKeysMaximum = 4_096
     static let storedPeersMaximum = 128
     /// As long as others of this table keep an announcement.
-    static let announcementLife = MonotonicTime.Span.seconds(30 * 60)
-    static let tokenSpan = MonotonicTime.Span.seconds(5 * 60)
+    static let announcementLife = MonotonicTime.Duration.seconds(30 * 60)
+    static let tokenDuration = MonotonicTime.Duration.seconds(5 * 60)
     static let peersAnswered = 50
 }

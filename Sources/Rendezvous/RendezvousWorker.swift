@@ -4,7 +4,7 @@ import Primitives
 
 package struct RendezvousWorker: Sendable {
     package enum Effect: Hashable, Sendable {
-        case send([UInt8], to: Place)
+        case send([UInt8], to: DHTEndpoint)
         case report(RendezvousReport)
     }
 
@@ -32,9 +32,9 @@ package struct RendezvousWorker: Sendable {
         _ order: RendezvousOrder, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         switch order {
-        case .begin(let places):
+        case .begin(let endpoints):
             for index in nodes.indices {
-                nodes[index].begin(at: places.filter { $0.isIPv4 == isIPv4[index] })
+                nodes[index].begin(at: endpoints.filter { $0.isIPv4 == isIPv4[index] })
             }
             return []
         case .search(let key, let port):
@@ -47,11 +47,11 @@ package struct RendezvousWorker: Sendable {
     }
 
     package mutating func receive(
-        _ datagram: [UInt8], from place: Place, at now: MonotonicTime,
+        _ datagram: [UInt8], from endpoint: DHTEndpoint, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
-        guard let index = isIPv4.firstIndex(of: place.isIPv4) else { return [] }
-        return convey(nodes[index].receive(datagram, from: place, at: now, using: &numbers))
+        guard let index = isIPv4.firstIndex(of: endpoint.isIPv4) else { return [] }
+        return convey(nodes[index].receive(datagram, from: endpoint, at: now, using: &numbers))
     }
 
     package mutating func passTime(
@@ -66,8 +66,8 @@ package struct RendezvousWorker: Sendable {
         var conveyed: [Effect] = []
         for effect in effects {
             switch effect {
-            case .send(let datagram, let place): conveyed.append(.send(datagram, to: place))
-            case .found(let places, let key): conveyed.append(.report(.found(places, under: key)))
+            case .send(let datagram, let endpoint): conveyed.append(.send(datagram, to: endpoint))
+            case .found(let endpoints, let key): conveyed.append(.report(.found(endpoints, under: key)))
             case .ended(let key, let outcome):
                 guard nodes.count == 1 || halves[key] != nil else {
                     halves[key] = outcome
@@ -86,6 +86,6 @@ package struct RendezvousWorker: Sendable {
     private var knowledge: RendezvousReport {
         let share = RendezvousLimits.entriesMaximum / 2 / max(nodes.count, 1)
         return .knows(
-            nodes.flatMap { $0.knownPlaces.prefix(share) }, count: nodes.reduce(0) { $0 + $1.knownCount })
+            nodes.flatMap { $0.knownEndpoints.prefix(share) }, count: nodes.reduce(0) { $0 + $1.knownCount })
     }
 }

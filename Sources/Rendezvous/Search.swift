@@ -28,14 +28,14 @@ struct Search: Sendable {
     var port: UInt16?
     private var candidates: [Candidate] = []
     /// Places to ask where too few nodes are known.
-    private var entries: ArraySlice<Place>
+    private var entries: ArraySlice<DHTEndpoint>
     private(set) var asked = 0
     /// Of those, nodes whose keys aren't bound to their addresses.
     private var askedFreely = 0
     private(set) var answered = 0
-    private var openEntries: Set<Place> = []
+    private var openEntries: Set<DHTEndpoint> = []
 
-    init(for target: DHTKey, port: UInt16?, from known: [DHTContact], entries: [Place]) {
+    init(for target: DHTKey, port: UInt16?, from known: [DHTContact], entries: [DHTEndpoint]) {
         self.target = target
         self.port = port
         self.entries = entries.prefix(RendezvousLimits.entriesMaximum)
@@ -44,10 +44,10 @@ struct Search: Sendable {
 
     /// Somebody has named it.
     mutating func add(_ contact: DHTContact) {
-        let isLocal = contact.place.reach == .ownHost
+        let isLocal = contact.endpoint.reach == .ownHost
         let isKnown = candidates.contains {
-            $0.contact.key == contact.key || $0.contact.place == contact.place
-                || !isLocal && $0.contact.place.hasAddress(of: contact.place)
+            $0.contact.key == contact.key || $0.contact.endpoint == contact.endpoint
+                || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
         }
         if isKnown { return }
         insert(contact, .unasked)
@@ -69,7 +69,7 @@ struct Search: Sendable {
         let index = candidates.firstIndex { distance < $0.distance } ?? candidates.endIndex
         candidates.insert(
             Candidate(
-                contact: contact, distance: distance, isBound: contact.key.isBound(to: contact.place),
+                contact: contact, distance: distance, isBound: contact.key.isBound(to: contact.endpoint),
                 standing: standing), at: index)
     }
 
@@ -88,7 +88,7 @@ struct Search: Sendable {
     }
 
     enum Step {
-        case ask(Place)
+        case ask(DHTEndpoint)
         /// Somebody's answer is awaited.
         case wait
         case done
@@ -106,10 +106,10 @@ struct Search: Sendable {
             if !candidates[index].isBound { askedFreely += 1 }
             candidates[index].standing = .asked
             asked += 1
-            return .ask(candidates[index].contact.place)
+            return .ask(candidates[index].contact.endpoint)
         }
         if mayAsk, frontier.count < RendezvousLimits.nearest, let entry = entries.popFirst() {
-            if candidates.contains(where: { $0.contact.place == entry }) { return next() }
+            if candidates.contains(where: { $0.contact.endpoint == entry }) { return next() }
             asked += 1
             openEntries.insert(entry)
             return .ask(entry)
@@ -120,8 +120,8 @@ struct Search: Sendable {
 
     mutating func answered(_ contact: DHTContact, token: [UInt8]?) {
         answered += 1
-        openEntries.remove(contact.place)
-        if let index = candidates.firstIndex(where: { $0.contact.place == contact.place }) {
+        openEntries.remove(contact.endpoint)
+        if let index = candidates.firstIndex(where: { $0.contact.endpoint == contact.endpoint }) {
             // Under another key than it was named with, it stands where it says.
             if candidates[index].contact.key == contact.key {
                 candidates[index].standing = .answered(token: token)
@@ -133,18 +133,18 @@ struct Search: Sendable {
         insert(contact, .answered(token: token))
     }
 
-    mutating func missed(_ place: Place) {
-        if let index = candidates.firstIndex(where: { $0.contact.place == place }) {
+    mutating func missed(_ endpoint: DHTEndpoint) {
+        if let index = candidates.firstIndex(where: { $0.contact.endpoint == endpoint }) {
             candidates[index].standing = .silent
         }
-        openEntries.remove(place)
+        openEntries.remove(endpoint)
     }
 
     /// Those that would keep an announcement.
-    var keepers: [(place: Place, token: [UInt8])] {
+    var holders: [(endpoint: DHTEndpoint, token: [UInt8])] {
         frontier.compactMap { index in
             guard case .answered(let token?) = candidates[index].standing else { return nil }
-            return (candidates[index].contact.place, token)
+            return (candidates[index].contact.endpoint, token)
         }
     }
 }

@@ -19,11 +19,11 @@ package struct SearchPlan: Sendable {
     /// - Parameter hasFailed: no node of the table has answered.
     package mutating func end(hasFailed: Bool, at now: MonotonicTime) {
         guard isMissing || hasFailed else {
-            next = now + SearchPlan.announcementSpan
+            next = now + SearchPlan.announcementDuration
             return
         }
         next = now + pause
-        pause = min(pause * 2, SearchPlan.announcementSpan)
+        pause = min(pause * 2, SearchPlan.announcementDuration)
     }
 
     /// - Parameter isMissing: a host that was seen isn't connected, or none was ever seen.
@@ -40,7 +40,7 @@ package struct SearchPlan: Sendable {
         if let next { self.next = min(next, now + pause) }
     }
 
-    package static let pauseMinimum = MonotonicTime.Span.seconds(5)
+    package static let pauseMinimum = MonotonicTime.Duration.seconds(5)
     /// The table's nodes keep an announcement for half an hour.
-    package static let announcementSpan = MonotonicTime.Span.seconds(15 * 60)
+    package static let announcementDuration = MonotonicTime.Duration.seconds(15 * 60)
 }

@@ -21,7 +21,7 @@ extension Limits {
     /// What is read at once.
     package static let stateReadBytes = 131_072
     /// A disk without space is asked again after this.
-    package static let stateSpaceRetry = MonotonicTime.Span.seconds(1)
+    package static let stateSpaceRetry = MonotonicTime.Duration.seconds(1)
 
     // MARK: State
 
@@ -56,7 +56,7 @@ extension Limits {
     package static let stateUnreadPushPart = 8
     package static let stateUnreadPushBytesMinimum = 1 << 16
     /// How often the log tells of clients that speak HTTP.
-    package static let stateNoticeInterval = MonotonicTime.Span.seconds(60)
+    package static let stateNoticeInterval = MonotonicTime.Duration.seconds(60)
     /// What one transaction's calls may take.
     package static let stateTransactionBytesMaximum = 64 << 20
     /// Keys that one client watches, and channels and patterns that it subscribes to.
@@ -69,7 +69,7 @@ extension Limits {
     package static let stateSampleMaximum = 1 << 24
     /// Keys that end in one go, and the longest time until the clock is asked again for those to come.
     package static let stateExpiriesAtOnce = 1_000
-    package static let stateExpiryLookSpan = MonotonicTime.Span.seconds(1)
+    package static let stateExpiryCheckInterval = MonotonicTime.Duration.seconds(1)
 
     // MARK: Replicated state (eventual)
 
@@ -92,7 +92,7 @@ extension Limits {
     /// Replicas that left and whose names are kept until it is worth looking for their last dots.
     package static let retiredReplicasKept = 16
     /// How far another replica's clock may be ahead.
-    package static let replicaClockSkew = MonotonicTime.Span.seconds(300)
+    package static let replicaClockSkew = MonotonicTime.Duration.seconds(300)
     /// Encoded deltas that a store keeps for replicas that lack them, all together.
     package static let deltaLogBytesMaximum = 64 << 20
     /// Deltas that came before those that they depend on.
@@ -104,11 +104,11 @@ extension Limits {
     /// What is on its way to one peer, and not acknowledged.
     package static let gossipInFlightBytesMaximum = 2 << 20
     /// What anti-entropy and retransmission wait for.
-    package static let gossipInterval = MonotonicTime.Span.seconds(1)
+    package static let gossipInterval = MonotonicTime.Duration.seconds(1)
     /// How long a launch waits for its state to be read, so that it can say what is wrong with it.
-    package static let stateStartTimeout = MonotonicTime.Span.seconds(5)
+    package static let stateStartTimeout = MonotonicTime.Duration.seconds(5)
     /// What other replicas say and is refused is logged so often, for each of them and reason.
-    package static let refusalLogInterval = MonotonicTime.Span.seconds(60)
+    package static let refusalLogInterval = MonotonicTime.Duration.seconds(60)
     /// Replicas that a replica talks to: one on each other host of the largest domain.
     package static let gossipPeersMaximum = 255
     /// Of them, those that are told in one second what has been seen.
@@ -119,9 +119,9 @@ extension Limits {
     package static let stateImportBytesMaximum = 4 << 30
     /// Changes before this time, in milliseconds since 1970, were written by `mesh state import --anew`: no clock that
     /// was ever set gives such a time.
-    package static let anewMilliseconds: Int64 = 1 << 10
+    package static let reimportMilliseconds: Int64 = 1 << 10
     /// How long past its time an expired key is left to the replica that set the time.
-    package static let expiryGrace = MonotonicTime.Span.seconds(60)
+    package static let expiryGrace = MonotonicTime.Duration.seconds(60)
 
     // MARK: Replicated state (strong)
 
@@ -134,7 +134,7 @@ extension Limits {
     /// Entries that aren't committed, all together: beyond it requests wait at the replicas that have them.
     package static let raftUncommittedBytesMaximum = 32 << 20
     /// Replicas whose clients don't wait for it hear of a commit within this.
-    package static let raftCommitNoticeDelay = MonotonicTime.Span.milliseconds(1)
+    package static let raftCommitNoticeDelay = MonotonicTime.Duration.milliseconds(1)
     /// Entries that a replica keeps behind its snapshot for those that lag.
     package static let raftEntriesKept: UInt64 = 10_000
     package static let raftBytesKept = 64 << 20

@@ -31,7 +31,7 @@ final class Runner {
         /// Its end, or what it says.
         case check(CheckName)
         /// One of several programs, which is to end.
-        case ending(ProgramEnding)
+        case ending(ProgramStop)
         /// A sidecar's answer to a new config.
         case reload(Slot)
         /// The end of `mesh image pull`.
@@ -48,7 +48,7 @@ final class Runner {
     private let listener: Int32
     private let signals: Int32
     private let epoll = mesh_epoll_create()
-    var keeper = InstanceSupervisor()
+    var supervisor = InstanceSupervisor()
     var timetable = Timetable()
     var scaling = Scaling()
     var gateway = GatewayWatch()
@@ -101,7 +101,8 @@ final class Runner {
         own = Placing(own: files.paths, log: log)
         instances = InstanceSearch(paths: files.paths)
         volumeUses = VolumeUses(paths: files.paths)
-        (history, alerting) = (HistoryState(files.paths), Alerting(files.paths))
+        history = HistoryState(files.paths)
+        alerting = Alerting(files.paths)
         troubles = HostTroubles(
             files.paths, known: alerting.status.troubles.filter { [own] in $0.host == own.host })
         watch(listener, as: .listener)
@@ -132,18 +133,18 @@ final class Runner {
             settle()
             if handsOverUntil != nil, !isClosing, isHandedOver(at: MonotonicTime.current()) {
                 isClosing = true
-                carryOut(keeper.close(at: MonotonicTime.current()))
+                carryOut(supervisor.close(at: MonotonicTime.current()))
             }
             killLateEndings(at: MonotonicTime.current())
             tendHistory(at: MonotonicTime.current())
-            hostAgent.tend(own, placing, launch, at: MonotonicTime.current())
+            hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
             notifyWatchers()
-            if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
+            if isEnding || isClosing && !supervisor.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: MonotonicTime.current()) { return }
-            let patience = timeout()
+            let timeout = timeout()
             // A timer's work maps megabytes of code again, which a long wait doesn't need.
-            if isLean, patience < 0 || patience > 5_000 { mesh_release_start_memory() }
-            let count = mesh_epoll_wait(epoll, &tokens, 64, patience)
+            if isLean, timeout < 0 || timeout > 5_000 { mesh_release_start_memory() }
+            let count = mesh_epoll_wait(epoll, &tokens, 64, timeout)
             if count == 0, !isLean { mesh_release_start_memory() }
             isLean = count == 0
             for token in tokens.prefix(Int(max(0, count))) { take(token) }
@@ -151,11 +152,12 @@ final class Runner {
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
-        guard keeper.kept.isEmpty, own.placer.hostStatus.claims.isEmpty, clients == 0, !alerting.isOn else {
+        guard supervisor.kept.isEmpty, own.placer.hostStatus.assignments.isEmpty, clients == 0, !alerting.isOn
+        else {
             idleUntil = nil
             return false
         }
-        let until = idleUntil ?? now + Limits.runnerIdleSpan
+        let until = idleUntil ?? now + Limits.runnerIdleTimeout
         idleUntil = until
         return until <= now
     }
@@ -164,8 +166,9 @@ final class Runner {
         let now = MonotonicTime.current()
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
-            keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
-            nextHistory(at: now), leanAt, hostAgent.next(at: now), placing?.leases.next, gateway.looksAt,
+            supervisor.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next,
+            idleUntil,
+            nextHistory(at: now), leanAt, hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now
@@ -179,7 +182,7 @@ final class Runner {
             var signal = mesh_signal()
             while mesh_read_signal(signals, &signal) == 0 {}
             // Alone it may go: the next one takes over. A host that ends has no next one.
-            if handsOverUntil == nil, HostEnd.isNear {
+            if handsOverUntil == nil, HostShutdown.isNear {
                 beginHandOver(at: MonotonicTime.current())
             } else {
                 isEnding = true
@@ -211,7 +214,7 @@ final class Runner {
 
     private func recall() {
         var restored: Set<WorkloadName> = []
-        for known in files.load(complain: log) {
+        for known in files.load(printError: log) {
             let name = known.spec.workload
             let isWithoutOrder =
                 known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
@@ -251,7 +254,7 @@ final class Runner {
             return files.remove(name.workload)
         }
         carryOut(
-            keeper.recall(
+            supervisor.recall(
                 known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
                 end: end,
                 at: MonotonicTime.current()))
@@ -268,7 +271,7 @@ final class Runner {
                 files.at(name.number).remove(name.workload)
                 launch.at(name.number).forgetChanges(of: name.workload)
                 if name == Slot(WorkloadName.domainStore) { leaveDomain() }
-                if keeper.instances(of: name.workload).isEmpty {
+                if supervisor.instances(of: name.workload).isEmpty {
                     timetable.take(Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
                 }
             case .check(let name, let process, let question):
@@ -281,23 +284,23 @@ final class Runner {
     }
 
     private func start(_ name: Slot) {
-        guard let entry = keeper.kept[name] else { return }
+        guard let entry = supervisor.kept[name] else { return }
         var spec = entry.spec
         do throws(RunnerFailure) {
             if IdentityPattern.meshOwn.matches(name.workload) {
                 // What mesh itself runs is found beside this program.
                 let own = try RunnerProgram.ownPath()
-                spec.surroundings.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
+                spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
             if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
             spec.environment += try beginLease(of: name)
-            if spec.place.count == .eachHost, entry.placement.scope == .domain, !spec.imageNames.isEmpty,
+            if spec.placement.count == .eachHost, entry.placement.scope == .domain, !spec.imageNames.isEmpty,
                 let host = placing?.host
             {
                 spec.environment.append("\(MeshPaths.instanceHostName)=\(host)")
             }
             files.at(name.number).note(nil, of: name.workload)
-            let others = keeper.instances(of: name.workload).filter { $0.slot != name }
+            let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
                 spec, isPlaced: entry.placement.scope == .domain,
                 hasOthers: others.contains { $0.phase.process != nil })
@@ -308,13 +311,13 @@ final class Runner {
                 throw failure
             }
             recordStart(of: entry)
-            keeper.started(name, process: process, at: MonotonicTime.current())
+            supervisor.started(name, process: process, at: MonotonicTime.current())
             volumeUses.note(spec.volumes, at: WallTime.current())
             watch(pidfd, as: .launch(name, process: process, pidfd: pidfd))
         } catch {
             log("\(name): \(error)")
             recordEnd(.notStarted(error.description), of: name)
-            carryOut(keeper.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
+            carryOut(supervisor.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
     }
 
@@ -324,18 +327,18 @@ final class Runner {
         forgetEndings(of: process)
         endReload(name)
         instances.forget(process)
-        volumeUses.note(keeper.kept[name]?.spec.volumes ?? [], at: WallTime.current())
-        keeper.begun[process] = nil
+        volumeUses.note(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
+        supervisor.begun[process] = nil
         // A launch that a former runner has started is no child of this one.
         let status: Int32 = ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0
-        let said = Output.lastWords(of: name.workload, files.at(name.number))
+        let said = Output.lastOutput(of: name.workload, files.at(name.number))
         let end = isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
-        if case .running? = keeper.kept[name]?.phase { log("\(name) ended: \(end.text)") }
+        if case .running? = supervisor.kept[name]?.phase { log("\(name) ended: \(end.text)") }
         recordEnd(end, of: name, said: said)
-        carryOut(keeper.ended(name, end, at: MonotonicTime.current()))
+        carryOut(supervisor.ended(name, end, at: MonotonicTime.current()))
         // It isn't started again, by the next runner neither.
-        if isChild, let kept = keeper.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
+        if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.at(name.number).note(status, of: name.workload)
         }
     }
@@ -358,7 +361,7 @@ final class Runner {
     // MARK: Health
 
     private func beginCheck(_ name: CheckName, _ process: pid_t) {
-        guard let wanted = keeper.kept[name.slot]?.watches[name.question]?.check else { return }
+        guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         endCheck(name)
         do throws(RunnerFailure) {
             guard let path = instances.orders(of: process) else {
@@ -369,7 +372,7 @@ final class Runner {
             checks[name] = (check, tokens)
         } catch {
             carryOut(
-                keeper.checked(
+                supervisor.checked(
                     name.slot, process: process, of: name.question, .notAsked(error.description),
                     at: MonotonicTime.current()))
         }
@@ -383,10 +386,11 @@ final class Runner {
         checks[name] = (check, tokens)
         guard let answer else { return }
         endCheck(name)
-        let was = keeper.kept[name.slot]?.watches[name.question]?.health
-        let orders = keeper.checked(
+        let was = supervisor.kept[name.slot]?.watches[name.question]?.health
+        let orders = supervisor.checked(
             name.slot, process: check.process, of: name.question, answer, at: MonotonicTime.current())
-        if let health = keeper.kept[name.slot]?.watches[name.question]?.health, health.state != was?.state {
+        if let health = supervisor.kept[name.slot]?.watches[name.question]?.health, health.state != was?.state
+        {
             let word = !name.question.isReadiness ? "" : health.state == .healthy ? "found: " : "not found: "
             let program = name.question.program
             log(

@@ -15,13 +15,13 @@ package enum RunnerProgram {
         case []: exit(serve(ready: nil))
         case ["--detach"]: detach()
         case let words where words.starts(with: ["hold", "--"]) && words.count > 2:
-            exit(Holder.run(Array(words.dropFirst(2))))
+            exit(DaemonHolder.run(Array(words.dropFirst(2))))
         case let words where words.count == 2 && words[0] == "place": exit(StoreRelay.run(words[1]))
         case ["--help"], ["-h"]:
             print(usage)
             exit(0)
         case let other:
-            complain("unknown arguments: \(other.joined(separator: " "))\n\(usage)")
+            printError("unknown arguments: \(other.joined(separator: " "))\n\(usage)")
             exit(failure)
         }
     }
@@ -35,9 +35,9 @@ package enum RunnerProgram {
         do throws(RunnerFailure) {
             try makeOwnDirectory(paths.state)
             try makeOwnDirectory(paths.runtime)
-            // From here on its folder leads everybody of this user to the same runtime folder.
+            // From here on its directory leads everybody of this user to the same runtime directory.
             let session = MeshPaths.of(isUsable: { Directory.isPrivate($0) })
-            try makeOwnDirectory(paths.runnerFolder)
+            try makeOwnDirectory(paths.runnerDirectory)
             guard let lock = try lock(paths) else {
                 if let ready { _ = write(ready, [1], 1) }
                 return 0
@@ -57,7 +57,7 @@ package enum RunnerProgram {
             unlink(paths.runnerSocket)
             return 0
         } catch {
-            complain(error.description)
+            printError(error.description)
             return failure
         }
     }
@@ -145,7 +145,7 @@ package enum RunnerProgram {
     /// Nil while standard error is somebody else's. The runner has one thread.
     private nonisolated(unsafe) static var logPath: String?
 
-    private static func complain(_ text: String) {
+    private static func printError(_ text: String) {
         let line = Array("mesh-runner: \(text)\n".utf8)
         _ = write(2, line, line.count)
     }

@@ -5,7 +5,7 @@ import SystemIO
 import Transport
 
 extension Confinement {
-    /// Without exec: the launcher starts the userland stack.
+    /// Without exec: the launcher starts the user-space stack.
     package static let sidecarCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.namespaces + SystemCalls.admin + SystemCalls.state
@@ -21,7 +21,7 @@ extension Confinement {
         enter(keeping: sidecarCapabilities, sidecarCalls)
     }
 
-    /// On a thread that is in its namespace for good: it makes sockets, and the event loop binds them.
+    /// On a thread that is in its namespace permanently: it makes sockets, and the event loop binds them.
     static func stayInNamespace() {
         _ = mesh_keep_capabilities(1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts)
     }

@@ -18,11 +18,11 @@ package enum Sidecar {
     /// becomes the event loop.
     package static func run() {
         let arguments = CommandLine.arguments.dropFirst()
-        if arguments.first == UserlandStackProcess.verb {
-            exit(UserlandStackProcess.run(Array(arguments.dropFirst())))
+        if arguments.first == UserSpaceStackProcess.subcommand {
+            exit(UserSpaceStackProcess.run(Array(arguments.dropFirst())))
         }
-        if arguments.first == ScriptLaunch.verb { exit(ScriptProcess.run()) }
-        if arguments.first == StateLaunch.verb { exit(StateProcess.run()) }
+        if arguments.first == ScriptLaunch.subcommand { exit(ScriptProcess.run()) }
+        if arguments.first == StateLaunch.subcommand { exit(StateProcess.run()) }
         introduce()
         mesh_tune_allocator()
         mesh_set_dumpable(0)
@@ -70,7 +70,7 @@ package enum Sidecar {
         var count = 0
         var sender: pid_t = 0
         var received = 0
-        // Not filled beforehand: that would take the memory for good.
+        // Not filled beforehand: that would take the memory permanently.
         let bytes = [UInt8](unsafeUninitializedCapacity: Limits.launcherMessageBytesMaximum) {
             received = mesh_receive(launcherSocket, $0.baseAddress, $0.count, nil, 0, &count, &sender)
             $1 = max(received, 0)
@@ -78,7 +78,7 @@ package enum Sidecar {
         guard received > 0 else {
             // The launch failed before it came to the sidecar.
             if received == 0 { return nil }
-            complain(
+            printError(
                 "mesh-sidecar is started by mesh-launch: descriptor \(launcherSocket) must be its socket")
             return nil
         }
@@ -91,7 +91,7 @@ package enum Sidecar {
 
     /// A launcher of the first release passes over it.
     private static func introduce() {
-        let message = SidecarMessage.speaks(LaunchSpeech.own).encoded()
+        let message = SidecarMessage.speaks(LaunchProtocolLevel.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)
     }
 
@@ -101,20 +101,20 @@ package enum Sidecar {
         exit(125)
     }
 
-    private static func complain(_ text: String) {
+    private static func printError(_ text: String) {
         let line = Array((text + "\n").utf8)
         _ = line.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }
 
     private static func logger(for launch: SidecarStart) -> Logger {
         let level = getenv("MESH_LOG_LEVEL").flatMap { Logger.Level(rawValue: String(cString: $0)) }
-        let folder = MeshPaths(
-            runtime: launch.runtimeFolder, state: launch.stateFolder, config: launch.configFolder,
-            cache: launch.stateFolder
-        ).instanceFolder(launch.instance)
+        let directory = MeshPaths(
+            runtime: launch.runtimeDirectory, state: launch.stateDirectory, config: launch.configDirectory,
+            cache: launch.stateDirectory
+        ).instanceDirectory(launch.instance)
         return Logger.lines(
             "mesh-sidecar", level: level ?? .info,
-            rotating: launch.logsToStandardError ? nil : folder + "/" + MeshPaths.sidecarLogName)
+            rotating: launch.logsToStandardError ? nil : directory + "/" + MeshPaths.sidecarLogName)
     }
 
     /// To be called before the first thread starts: the table of a process with several is grown only after

@@ -11,7 +11,7 @@ extension Limits {
     package static let blankSocketsMinimum = 6
     /// UDP associations of one sidecar, in both directions, and how long one lasts without a datagram.
     package static let associationsMaximum = 4096
-    package static let associationIdle = MonotonicTime.Span.seconds(300)
+    package static let associationIdle = MonotonicTime.Duration.seconds(300)
     /// Ports of a callee that answer one association beside the one that was asked.
     static let answeringPortsMaximum = 16
     /// Ports on which the workload's programs listen, as far as they are looked at.
@@ -26,7 +26,7 @@ extension Limits {
     /// Sessions of one sidecar, those included that haven't proved themselves yet.
     package static let linksMaximum = 1024
     /// One line of the log about callers whose handshakes fail.
-    static let handshakeWarningSpan = MonotonicTime.Span.seconds(1)
+    static let handshakeWarningDuration = MonotonicTime.Duration.seconds(1)
     /// The sidecar's own small files.
     package static let smallFileBytesMaximum = 16 << 20
     /// Pairs of workloads that metrics name; more are counted as `other`.

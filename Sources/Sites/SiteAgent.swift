@@ -34,37 +34,40 @@ package final class SiteAgent {
     }
 
     package init(_ paths: MeshPaths) throws {
-        (self.paths, store, server) = (paths, try SiteStore(paths), SiteServer(paths: paths))
+        self.paths = paths
+        store = try SiteStore(paths)
+        server = SiteServer(paths: paths)
     }
 
     package func run() throws {
-        ScratchFolder.sweep(paths)
-        var (seen, looksAt, plansAt) = ([[Int]](), 0, 0)
+        ScratchDirectory.sweep(paths)
+        var (seen, nextCheckAt, plansAt) = ([[Int]](), 0, 0)
         while true {
             let now = monotonicMilliseconds()
             let hasEnded = [peers.reap(at: now), renewal.reap(at: now)].contains(true)
-            let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.folder)]
-            if hasEnded || stamps != seen || now >= looksAt {
+            let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.directory)]
+            if hasEnded || stamps != seen || now >= nextCheckAt {
                 guard let runner = try RunnerClient(paths) else {
-                    throw Complaint("no runner runs", fix: "see mesh ps")
+                    throw CommandError("no runner runs", fix: "see mesh ps")
                 }
                 // A full disk keeps orders from being written.
                 if stamps.first != seen.first || now >= plansAt {
                     try readOrders(runner)
                     plansAt = now + 30_000
                 }
-                try look(runner, at: now)
+                try reconcile(runner, at: now)
                 // Without sites its questions would keep an idle runner alive.
                 let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : 3_000
-                (seen, looksAt) = (stamps, now + pause)
+                seen = stamps
+                nextCheckAt = now + pause
             }
             usleep(peers.isBusy || renewal.isBusy || server.isStarting ? 50_000 : 250_000)
         }
     }
 
-    /// The folders of orders, and the files of those with sites, which a stop changes in place.
+    /// The directories of orders, and the files of those with sites, which a stop changes in place.
     private var orderPaths: [String] {
-        OrderScope.allCases.map(paths.ordersFolder) + orderFiles
+        OrderScope.allCases.map(paths.ordersDirectory) + orderFiles
     }
 
     private func readOrders(_ runner: RunnerClient) throws {
@@ -73,7 +76,7 @@ package final class SiteAgent {
             .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
         host.status.hasKeys = HostPeer.own(paths)?.mayRunEverything ?? true
-        let keys = entries(of: paths.ordersFolder(.domain)).filter {
+        let keys = entries(of: paths.ordersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }
         for order in keys.compactMap({ StoredOrders.order($0, .domain, in: paths) }) {
@@ -82,11 +85,11 @@ package final class SiteAgent {
         }
     }
 
-    private func look(_ runner: RunnerClient, at now: Int) throws {
-        if store.folder != (try SiteStore.folder(paths)) { store = try SiteStore(paths) }
+    private func reconcile(_ runner: RunnerClient, at now: Int) throws {
+        if store.directory != (try SiteStore.directory(paths)) { store = try SiteStore(paths) }
         if store.ownChange != ownChange {
             ownChange = store.ownChange
-            peers.exchangeAnew(at: now)
+            peers.exchangeAgain(at: now)
         }
         store.reload()
         host.status.hasLego = SiteTool.lego.path != nil
@@ -112,9 +115,12 @@ package final class SiteAgent {
         } else {
             status.store = ""
         }
-        (status.problem, status.blocked) = (server.problem, server.blocked)
-        (status.signingProblem, status.orderProblem) = (server.signingProblem, renewal.problem)
-        (status.isShared, status.others) = (peers.haveExchanged(at: now), peers.problems)
+        status.problem = server.problem
+        status.blocked = server.blocked
+        status.signingProblem = server.signingProblem
+        status.orderProblem = renewal.problem
+        status.isShared = peers.haveExchanged(at: now)
+        status.others = peers.problems
         if status != written, (try? status.write(paths)) != nil { written = status }
         SiteTroubles.note(plan, store, paths)
         peers.call(paths, at: now)

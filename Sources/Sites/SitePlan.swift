@@ -41,7 +41,7 @@ package struct SitePlan {
         package let workload: WorkloadName
         package let site: Site
         package let other: WorkloadName
-        package let complaint: Complaint
+        package let failure: CommandError
     }
 
     private(set) var routes: [Route] = []
@@ -125,7 +125,8 @@ package struct SitePlan {
     private mutating func refuse(_ route: Route, _ other: WorkloadName, _ what: String, fix: String) {
         conflicts.append(
             Conflict(
-                workload: route.workload, site: route.site, other: other, complaint: Complaint(what, fix: fix)
+                workload: route.workload, site: route.site, other: other,
+                failure: CommandError(what, fix: fix)
             ))
     }
 
@@ -162,10 +163,11 @@ extension SitePlan {
 
     /// The domain's come first, each scope by the names of its workloads.
     package static func standing(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
-        var (routes, isWanted) = ([Route](), false)
+        var routes = [Route]()
+        var isWanted = false
         for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {
-            for work in try hosts.placed().works where !work.place.sites.isEmpty {
-                routes += work.place.sites.map {
+            for work in try hosts.placed().works where !work.placement.sites.isEmpty {
+                routes += work.placement.sites.map {
                     Route(workload: work.workload, scope: hosts.scope, site: $0)
                 }
                 if try !isWanted && (work.isWanted || hosts.order(of: work.workload)?.isPause == true) {
@@ -178,7 +180,7 @@ extension SitePlan {
 }
 
 extension MeshPaths {
-    var sitesFolder: String { state + "/sites" }
+    var sitesDirectory: String { state + "/sites" }
 }
 
 extension HostPeer {

@@ -10,12 +10,12 @@ package struct SiteReport {
     package enum State: Equatable {
         case served
         /// It is served, but that will end unless somebody acts.
-        case endangered(Complaint)
+        case endangered(CommandError)
         case waiting
         case stopped
-        case failed(Complaint)
+        case failed(CommandError)
 
-        package var problem: Complaint? {
+        package var problem: CommandError? {
             switch self {
             case .endangered(let why), .failed(let why): why
             case .served, .waiting, .stopped: nil
@@ -53,7 +53,9 @@ package struct SiteReport {
 
     package init(_ runner: RunnerClient) throws {
         self.runner = runner
-        (plan, store, status) = (try SitePlan(runner), try SiteStore(runner.paths), SiteStatus(runner.paths))
+        plan = try SitePlan(runner)
+        store = try SiteStore(runner.paths)
+        status = SiteStatus(runner.paths)
     }
 
     /// Nil where no runner runs.
@@ -91,16 +93,17 @@ package struct SiteReport {
             return status?.signingProblem.map { .failed($0) } ?? .served
         case .files:
             guard let end = row.end, end - now < SiteReport.warningSeconds else { return .served }
-            let why = Complaint(
+            let why = CommandError(
                 "its certificate \(end < now ? "ended" : "ends") at \(WallClock.rfc3339(end))",
                 fix: "replace the files, and apply again")
             return end < now ? .failed(why) : .endangered(why)
         case .acme:
             guard let order = CertificateOrder(plan.subject(of: row.name), in: plan) else { return .waiting }
             let held = store[.certificate, order.name]
-            (row.end, row.host) = (held?.end, held?.host)
+            row.end = held?.end
+            row.host = held?.host
             guard order.isNeeded(in: store, at: now) else { return .served }
-            let failure = order.failure(in: store).map { Complaint($0.what, fix: $0.fix) }
+            let failure = order.failure(in: store).map { CommandError($0.what, fix: $0.fix) }
             let closed =
                 order.site.dns.isEmpty && failure != nil ? status?.blocked["\(order.site.httpPort)/tcp"] : nil
             let isValid = held.map { $0.end > now && $0.source == order.directory } ?? false
@@ -108,7 +111,7 @@ package struct SiteReport {
                 return isValid && store.attempt(for: order.name)?.isForced != true ? .served : .waiting
             }
             return isValid
-                ? .endangered(Complaint("its certificate isn't renewed: \(why.what)", fix: why.fix))
+                ? .endangered(CommandError("its certificate isn't renewed: \(why.what)", fix: why.fix))
                 : .failed(why)
         }
     }
@@ -129,24 +132,28 @@ package struct SiteReport {
     /// Until none of the chosen rows waits and the other hosts have its certificate, or the time is over.
     ///
     /// - Parameter grace: a problem is believed only after this time.
-    package mutating func wait(grace: Int, patience: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
+    package mutating func wait(grace: Int, timeout: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
         let begin = monotonicMilliseconds()
         var stamps: [[Int]] = []
         while true {
-            let present = OrderScope.allCases.map { SiteStore.stamp(runner.paths.ordersFolder($0)) }
-            if present != stamps { (plan, stamps) = (try SitePlan(runner), present) }
-            if store.folder == (try SiteStore.folder(runner.paths)) {
+            let present = OrderScope.allCases.map { SiteStore.stamp(runner.paths.ordersDirectory($0)) }
+            if present != stamps {
+                plan = try SitePlan(runner)
+                stamps = present
+            }
+            if store.directory == (try SiteStore.directory(runner.paths)) {
                 store.reload()
             } else {
                 store = try SiteStore(runner.paths)
             }
             status = SiteStatus(runner.paths)
-            let (chosen, waited) = (rows.filter(isChosen), monotonicMilliseconds() - begin)
+            let chosen = rows.filter(isChosen)
+            let waited = monotonicMilliseconds() - begin
             let isOver = chosen.allSatisfy {
                 $0.state != .waiting && ($0.state.problem == nil || waited > grace)
             }
             let isCurrent = status?.store == store.digest && status?.isShared == true || !plan.isWanted
-            if isOver && isCurrent || waited > patience { return chosen }
+            if isOver && isCurrent || waited > timeout { return chosen }
             usleep(100_000)
         }
     }
@@ -183,7 +190,7 @@ package struct SiteReport {
             }
         }
         findings += report.plan.conflicts.map {
-            .bad("sites", "\($0.workload): \($0.complaint.what)", fix: $0.complaint.fix)
+            .bad("sites", "\($0.workload): \($0.failure.what)", fix: $0.failure.fix)
         }
         guard report.plan.isWanted, let status = report.status else { return findings }
         for (_, why) in status.blocked.sorted(by: { $0.key < $1.key })

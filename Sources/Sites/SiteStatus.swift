@@ -19,14 +19,14 @@ package struct SiteStatus: Equatable {
     /// Whether no other host is waited for.
     var isShared = false
     /// Why no site is served.
-    var problem: Complaint?
+    var problem: CommandError?
     /// Why no host orders certificates, and why this one signs none by the domain's own authority.
-    var orderProblem: Complaint?
-    var signingProblem: Complaint?
+    var orderProblem: CommandError?
+    var signingProblem: CommandError?
     /// By the ports that can't be opened, as `80/tcp`.
-    var blocked: [String: Complaint] = [:]
+    var blocked: [String: CommandError] = [:]
     /// The problems of other hosts, by their names.
-    package var others: [String: Complaint] = [:]
+    package var others: [String: CommandError] = [:]
 
     init() {}
 
@@ -35,7 +35,7 @@ package struct SiteStatus: Equatable {
         (problem ?? signingProblem ?? blocked.min { $0.key < $1.key }?.value)?.description ?? ""
     }
 
-    private static func file(_ paths: MeshPaths) -> String { paths.sitesFolder + "/status.json" }
+    private static func file(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/status.json" }
 
     init?(_ paths: MeshPaths) {
         guard
@@ -45,22 +45,24 @@ package struct SiteStatus: Equatable {
         else {
             return nil
         }
-        func complaint(_ json: JSON) -> Complaint? {
-            json["what"].text.map { Complaint($0, fix: json["fix"].text ?? "") }
+        func failure(_ json: JSON) -> CommandError? {
+            json["what"].text.map { CommandError($0, fix: json["fix"].text ?? "") }
         }
-        (ownPlan, domainPlan) = (json["own_plan"].text ?? "", json["domain_plan"].text ?? "")
-        (store, isShared) = (json["store"].text ?? "", json["shared"].bool == true)
-        (problem, orderProblem) = (complaint(json["problem"]), complaint(json["order_problem"]))
-        signingProblem = complaint(json["signing_problem"])
-        for entry in json["blocked"].list { blocked[entry["of"].text ?? ""] = complaint(entry) }
-        for entry in json["others"].list { others[entry["of"].text ?? ""] = complaint(entry) }
+        ownPlan = json["own_plan"].text ?? ""
+        domainPlan = json["domain_plan"].text ?? ""
+        store = json["store"].text ?? ""
+        isShared = json["shared"].bool == true
+        (problem, orderProblem) = (failure(json["problem"]), failure(json["order_problem"]))
+        signingProblem = failure(json["signing_problem"])
+        for entry in json["blocked"].list { blocked[entry["of"].text ?? ""] = failure(entry) }
+        for entry in json["others"].list { others[entry["of"].text ?? ""] = failure(entry) }
     }
 
     func write(_ paths: MeshPaths) throws {
-        func json(_ complaint: Complaint?) -> JSON {
-            complaint.map { .object(["what": .text($0.what), "fix": .text($0.fix)]) } ?? .null
+        func json(_ failure: CommandError?) -> JSON {
+            failure.map { .object(["what": .text($0.what), "fix": .text($0.fix)]) } ?? .null
         }
-        func list(_ all: [String: Complaint]) -> JSON {
+        func list(_ all: [String: CommandError]) -> JSON {
             .list(all.map { json($1).adding(["of": .text($0)]) })
         }
         let whole = JSON.object([
@@ -70,7 +72,7 @@ package struct SiteStatus: Equatable {
             "signing_problem": json(signingProblem), "blocked": list(blocked),
             "others": list(others),
         ])
-        try PrivateFolder.make(paths.sitesFolder, in: paths)
+        try PrivateDirectory.make(paths.sitesDirectory, in: paths)
         try KeyFiles.replace(SiteStatus.file(paths), Array(whole.description.utf8))
     }
 }

@@ -14,7 +14,7 @@ enum SiteTroubles {
         let troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
         let bytes = CBOR.array(troubles.map(\.item)).encoded()
         guard FileBytes.read(paths.siteTroublesFile, limit: bytes.count) != bytes else { return }
-        try? KeyFiles.makeFolder(paths.alertsFolder)
+        try? KeyFiles.makeDirectory(paths.alertsDirectory)
         try? KeyFiles.replace(paths.siteTroublesFile, bytes)
     }
 
@@ -33,9 +33,9 @@ enum SiteTroubles {
                 let held = store[.certificate, order.name]
             else { return nil }
             // Half of the time for its renewal has passed by then, also for one that lasts a few days.
-            (end, warning, advice) = (
-                held.end, min(warning, (held.end - held.begin) / 6), "it wasn't renewed in time"
-            )
+            end = held.end
+            warning = min(warning, (held.end - held.begin) / 6)
+            advice = "it wasn't renewed in time"
         }
         guard end - now < warning else { return nil }
         return Trouble(

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   A group is begun once, by one replica, and all others join it. On a host that knows no others the first replica
-//   that starts begins it; a file beside the replicas' folders says so to the next ones. Where there are other hosts,
+//   that starts begins it; a file beside the replicas' directories says so to the next ones. Where there are other hosts,
 //   one of them might begin a group of its own: there somebody has to say it (`mesh state init`), which leaves the file
 //   with nobody's name in it.
 //
@@ -20,7 +20,7 @@ package enum GroupFile {
     private static let begun = "begun"
 
     package enum Beginning: Equatable {
-        /// This replica begins the group, unless its folder has one already.
+        /// This replica begins the group, unless its directory has one already.
         case founds(UInt64)
         case joins
         /// Nobody has said which group there is.
@@ -28,12 +28,12 @@ package enum GroupFile {
     }
 
     /// - Parameters:
-    ///   - parent: the folder that holds the replicas'.
+    ///   - parent: the directory that holds the replicas'.
     ///   - replica: the name of the one that starts.
     ///   - mayFound: this host knows no others.
     package static func beginning(
         in parent: String, of replica: [UInt8], mayFound: Bool
-    ) throws(StateFolderError) -> Beginning {
+    ) throws(StateDirectoryError) -> Beginning {
         try change(parent) { (group, founder) in
             guard let group else {
                 guard mayFound else { return (.unknown, nil) }
@@ -42,21 +42,21 @@ package enum GroupFile {
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
-            // Its folder is gone, and with it all that it may have begun.
+            // Its directory is gone, and with it all that it may have begun.
             guard founder == nobody || !isThere(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }
     }
 
     /// The group is on the disk of the replica that has begun it.
-    package static func confirm(in parent: String) throws(StateFolderError) {
+    package static func confirm(in parent: String) throws(StateDirectoryError) {
         _ = try change(parent) { (group, founder) in
             (.unknown, group.flatMap { founder == begun ? nil : ($0, begun) })
         }
     }
 
     /// The next replica that starts on this host begins a group. False: there is one.
-    package static func allow(in parent: String) throws(StateFolderError) -> Bool {
+    package static func allow(in parent: String) throws(StateDirectoryError) -> Bool {
         try change(parent) { (group, _) in
             group == nil ? (.unknown, (random(), nobody)) : (.joins, nil)
         } == .unknown
@@ -78,22 +78,22 @@ package enum GroupFile {
 
     private static func change(
         _ parent: String, _ decide: (UInt64?, String) -> (Beginning, (UInt64, String)?)
-    ) throws(StateFolderError) -> Beginning {
+    ) throws(StateDirectoryError) -> Beginning {
         let path = "\(parent)/\(name)"
         let file = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
-        guard file >= 0 else { throw StateFolderError("open(\(path))") }
+        guard file >= 0 else { throw StateDirectoryError("open(\(path))") }
         defer { close(file) }
-        guard flock(file, LOCK_EX) == 0 else { throw StateFolderError("flock(\(path))") }
+        guard flock(file, LOCK_EX) == 0 else { throw StateDirectoryError("flock(\(path))") }
         var bytes = [UInt8](repeating: 0, count: 256)
         let count = pread(file, &bytes, bytes.count, 0)
-        guard count >= 0 else { throw StateFolderError("read(\(path))") }
+        guard count >= 0 else { throw StateDirectoryError("read(\(path))") }
         let text = String(decoding: bytes.prefix(count), as: UTF8.self)
         let words = text.split(whereSeparator: \.isWhitespace).map(String.init)
         var group: UInt64?
         if let first = words.first {
             group = UInt64(first, radix: 16)
             guard words.count == 2, group != nil else {
-                throw StateFolderError(
+                throw StateDirectoryError(
                     "\(path) isn't as mesh has written it: restore it, or move the directory away",
                     code: EINVAL)
             }
@@ -104,11 +104,11 @@ package enum GroupFile {
         guard pwrite(file, written, written.count, 0) == written.count,
             ftruncate(file, off_t(written.count)) == 0,
             fsync(file) == 0
-        else { throw StateFolderError("write(\(path))") }
-        let folder = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        if folder >= 0 {
-            fsync(folder)
-            close(folder)
+        else { throw StateDirectoryError("write(\(path))") }
+        let directory = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        if directory >= 0 {
+            fsync(directory)
+            close(directory)
         }
         return beginning
     }
@@ -120,10 +120,11 @@ package enum GroupFile {
             let name = withUnsafePointer(to: &entry.pointee.d_name) { pointer in
                 pointer.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
             }
-            guard name.hasPrefix("slot-"), let folder = try? StateFolder(reading: "\(parent)/\(name)") else {
+            guard name.hasPrefix("slot-"), let directory = try? StateDirectory(reading: "\(parent)/\(name)")
+            else {
                 continue
             }
-            if case .bytes(let bytes)? = try? folder.perform(.read(file: "replica", offset: 0, count: 16)),
+            if case .bytes(let bytes)? = try? directory.perform(.read(file: "replica", offset: 0, count: 16)),
                 hexadecimal(bytes) == replica
             {
                 return true

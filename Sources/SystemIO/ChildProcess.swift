@@ -32,7 +32,8 @@ package struct ChildProcess {
     private static let newSession: Int32 = 0x80
 
     package init(_ words: [String], descriptors: [Descriptor] = []) {
-        (self.words, self.descriptors) = (words, descriptors)
+        self.words = words
+        self.descriptors = descriptors
     }
 
     /// Nil with errno where it can't be started.
@@ -55,7 +56,8 @@ package struct ChildProcess {
             group == .own ? POSIX_SPAWN_SETPGROUP : group == .ownSession ? ChildProcess.newSession : 0
         posix_spawnattr_setflags(
             &attributes, Int16(grouping | (unblocksSignals ? POSIX_SPAWN_SETSIGMASK : 0)))
-        let (arguments, own) = (CStrings(words), variables.map { CStrings($0) })
+        let arguments = CStrings(words)
+        let own = variables.map { CStrings($0) }
         var process: pid_t = 0
         let code = posix_spawnp(
             &process, program ?? words[0], &actions, &attributes, arguments.pointers,

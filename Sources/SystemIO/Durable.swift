@@ -20,8 +20,8 @@ package enum Durable {
     }
 
     /// - Parameter draft: is synced already.
-    package static func rename(_ draft: String, to place: String) -> Bool {
-        Glibc.rename(draft, place) == 0 && syncName(place)
+    package static func rename(_ draft: String, to location: String) -> Bool {
+        Glibc.rename(draft, location) == 0 && syncName(location)
     }
 
     private static func opening(_ path: String, _ call: (Int32) -> Int32) -> Bool {

@@ -10,10 +10,10 @@ package struct HostUsage {
     package let memory = HostUsage.text("/proc/meminfo")
     package let stalls = HostUsage.text("/proc/pressure/memory")
 
-    /// - Parameter folder: on the disk that counts.
-    package init(diskOf folder: String) {
+    /// - Parameter directory: on the disk that counts.
+    package init(diskOf directory: String) {
         var disk = statvfs()
-        guard statvfs(folder, &disk) == 0 else { return }
+        guard statvfs(directory, &disk) == 0 else { return }
         diskFree = UInt64(disk.f_bavail) * UInt64(disk.f_frsize)
         diskTotal = UInt64(disk.f_blocks) * UInt64(disk.f_frsize)
     }

@@ -10,7 +10,10 @@ package struct ProcessUsage: Hashable {
 
     package static let ticksPerSecond = UInt64(max(1, sysconf(Int32(_SC_CLK_TCK))))
 
-    package init(ticks: UInt64 = 0, memory: UInt64 = 0) { (self.ticks, self.memory) = (ticks, memory) }
+    package init(ticks: UInt64 = 0, memory: UInt64 = 0) {
+        self.ticks = ticks
+        self.memory = memory
+    }
 
     /// Of a mesh-launch.
     ///

@@ -1,11 +1,11 @@
-// The folders of the user that this process runs as.
+// The directories of the user that this process runs as.
 
 import Glibc
 import Workloads
 
 extension MeshPaths {
     /// From the effective user id and this process's environment. A process inside a user namespace,
-    /// such as a sidecar, must be told its folders instead: its ids are not the host's.
+    /// such as a sidecar, must be told its directories instead: its ids are not the host's.
     package static func current() -> MeshPaths {
         MeshPaths(
             userID: geteuid(), home: ownHome(),
@@ -16,7 +16,7 @@ extension MeshPaths {
             isUsable: isUsable)
     }
 
-    /// Whether the folder exists, is this user's, and is nobody else's to write.
+    /// Whether the directory exists, is this user's, and is nobody else's to write.
     private static func isUsable(_ path: String) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
@@ -30,8 +30,8 @@ extension MeshPaths {
             let home = String(cString: value)
             if isOwn(home) { return home }
         }
-        guard let entry = getpwuid(geteuid()), let folder = entry.pointee.pw_dir else { return nil }
-        let home = String(cString: folder)
+        guard let entry = getpwuid(geteuid()), let directory = entry.pointee.pw_dir else { return nil }
+        let home = String(cString: directory)
         return isOwn(home) ? home : nil
     }
 

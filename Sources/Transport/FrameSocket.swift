@@ -76,8 +76,8 @@ package final class FrameSocket {
     private func connect() {
         state = .connecting
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        // Where a long path's folder isn't there, the attempt fails as any other.
-        let place = SocketPath(path)
+        // Where a long path's directory isn't there, the attempt fails as any other.
+        let address = SocketPath(path)
         ClientBootstrap(group: eventLoop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -86,10 +86,10 @@ package final class FrameSocket {
                         ByteToMessageHandler(decoder), FrameSocketHandler(socket: bound.value))
                 }
             }
-            .connect(unixDomainSocketPath: place?.short ?? path)
+            .connect(unixDomainSocketPath: address?.short ?? path)
             .assumeIsolated()
             .whenComplete { result in
-                place?.close()
+                address?.close()
                 switch result {
                 case .success(let channel): self.didConnect(channel)
                 case .failure(let error): self.didLose("\(self.path): \(error)")

@@ -31,11 +31,11 @@ package struct HTTPPost {
     }
 
     /// Over a connection of its own, which is closed behind it. To be called on the loop, where
-    /// `completion` is called too, once: with the answer, or nil where there was none within `patience`.
+    /// `completion` is called too, once: with the answer, or nil where there was none within `timeout`.
     package func send(
-        on loop: any EventLoop, patience: MonotonicTime.Span, completion: @escaping (HTTPAnswer?) -> Void
+        on loop: any EventLoop, timeout: MonotonicTime.Duration, completion: @escaping (HTTPAnswer?) -> Void
     ) {
-        let time = TimeAmount.nanoseconds(Int64(clamping: patience.nanoseconds))
+        let time = TimeAmount.nanoseconds(Int64(clamping: timeout.nanoseconds))
         let bound = NIOLoopBound((self, PostState(completion)), eventLoop: loop)
         ClientBootstrap(group: loop)
             .connectTimeout(time)

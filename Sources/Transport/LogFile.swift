@@ -1,4 +1,4 @@
-// The log of a process without a terminal: lines on standard error, which is a file in its folder.
+// The log of a process without a terminal: lines on standard error, which is a file in its directory.
 
 import Glibc
 import Logging
@@ -10,7 +10,7 @@ extension Logger {
     ///
     /// - Parameters:
     ///   - rotating: the file that standard error is. Past `Limits.logBytesMaximum` it is renamed to
-    ///     `PATH.1` and begun anew; nil never rotates.
+    ///     `PATH.1` and begun again; nil never rotates.
     package static func lines(_ label: String, level: Logger.Level, rotating path: String?) -> Logger {
         Logger(label: label) { _ in LogFile(path: path, logLevel: level) }
     }

@@ -9,7 +9,7 @@ import Workloads
 /// Keeps the connection, and joins announcements with the chains that they name. On one event loop.
 ///
 /// Nothing is remembered across connections: after each `connected` the caller registers and subscribes
-/// anew. What is sent without a connection is dropped.
+/// again. What is sent without a connection is dropped.
 package final class NodeClient {
     package enum Event: Sendable {
         case connected
@@ -24,7 +24,7 @@ package final class NodeClient {
         /// Through which hosts others may be called that this one doesn't reach; and whether others connect to this one.
         case detours([Endpoint], isOpen: Bool)
         /// Somebody wants to be called back; see `SidecarCore.Input.callRequested`.
-        case callRequested([UInt8], issuerKeyID: [UInt8], places: [Endpoint])
+        case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         /// A call waits at a relay.
         case callWaits(CallNumber, at: [Endpoint])
         /// The host's trust bundle has this number.
@@ -34,7 +34,7 @@ package final class NodeClient {
         case disconnected(String)
     }
 
-    private let instanceFolder: String
+    private let instanceDirectory: String
     private let launcherProcessID: Int32
     private let report: (Event) -> Void
     private var socket: FrameSocket!
@@ -45,14 +45,14 @@ package final class NodeClient {
 
     /// - Parameters:
     ///   - path: `MeshPaths.topicsSocket`.
-    ///   - instanceFolder: removed by the node when sidecar and launcher have both died.
+    ///   - instanceDirectory: removed by the node when sidecar and launcher have both died.
     ///   - launcherProcessID: as the node's pid namespace has it; 0 where there is none.
     ///   - report: called on the event loop.
     package init(
-        path: String, instanceFolder: String, launcherProcessID: Int32, eventLoop: any EventLoop,
+        path: String, instanceDirectory: String, launcherProcessID: Int32, eventLoop: any EventLoop,
         report: @escaping (Event) -> Void
     ) {
-        self.instanceFolder = instanceFolder
+        self.instanceDirectory = instanceDirectory
         self.launcherProcessID = launcherProcessID
         self.report = report
         socket = FrameSocket(path: path, eventLoop: eventLoop) { [unowned self] in handle($0) }
@@ -70,7 +70,7 @@ package final class NodeClient {
         guard certificates.count == 2 else { preconditionFailure("a chain is a leaf and its issuer") }
         let registration = NodeRegistration(
             announcements: announcements, leaf: certificates[0], issuer: certificates[1],
-            tombstone: tombstone, instanceFolder: instanceFolder, launcherProcessID: launcherProcessID)
+            tombstone: tombstone, instanceDirectory: instanceDirectory, launcherProcessID: launcherProcessID)
         if send(hasRegistered ? .renew(registration) : .register(registration)) { hasRegistered = true }
     }
 
@@ -114,11 +114,12 @@ package final class NodeClient {
         case .reachable(let endpoints, let relays, let zone):
             report(.reachable(endpoints, relays: relays, zone: zone))
         case .reach(.requested(let sealed, let issuer, let places)):
-            report(.callRequested(sealed, issuerKeyID: issuer, places: places))
+            report(.callRequested(sealed, issuerKeyID: issuer, endpoints: places))
         case .reach(.fetch(let number, let places)): report(.callWaits(number, at: places))
         case .reach(.detours(let places, let isOpen)): report(.detours(places, isOpen: isOpen))
         case .trust(let sequence): report(.trust(sequence: sequence))
-        case .clock, .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .news, .unknown:
+        case .clock, .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .overlay,
+            .unknown:
             break
         }
     }

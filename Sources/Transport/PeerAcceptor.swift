@@ -8,11 +8,11 @@
 //                            └── right ──▶ handed over to the event loop, with its bytes unread
 //
 //   Whoever can reach the port may open connections as fast as one core sends them. A channel of NIO's for
-//   each would cost the event loop more than they cost the stranger, and the honest peer would stand behind
+//   each would cost the event loop more than they cost the unauthenticated peer, and the honest peer would stand behind
 //   all of them in the kernel's queue. Here one costs three calls: accept, a look at its bytes (MSG_PEEK),
 //   close. A connection has no memory of its own here but a slot (`HandshakeSlots`); its bytes stay in the
 //   kernel, which bounds them. `FirstFlightGate` says whether they are right; the session reads and judges
-//   them anew.
+//   them again.
 //
 //   Connections may also be handed over by another process, which has taken them at its own port (`take(from:)`).
 //   They are looked at in the same way.
@@ -47,7 +47,7 @@ package final class PeerAcceptor: @unchecked Sendable {
     ///   - listeners: sockets that listen, and don't block; closed by this object.
     ///   - admit: called on the thread with a connected socket, the callee's from now on. It calls `taken`
     ///     when it comes to it.
-    ///   - refuse: called on the thread with one whose first flight is wrong, right before it is closed. Strangers
+    ///   - refuse: called on the thread with one whose first flight is wrong, right before it is closed. Unauthenticated peers
     ///     decide how often.
     package init(
         _ listeners: [Int32], capacity: HandshakeCapacity = HandshakeCapacity(),
@@ -113,7 +113,7 @@ package final class PeerAcceptor: @unchecked Sendable {
             epoll, FirstFlightGate(first), capacity,
             admit: { [self] socket in
                 let hasRoom = lock.withLock {
-                    guard waiting < capacity.greeted else { return false }
+                    guard waiting < capacity.handshaking else { return false }
                     waiting += 1
                     return true
                 }
@@ -160,7 +160,7 @@ private struct AcceptorLoop {
     private static let batch = 64
     static let readable: UInt32 = 1
     private static let peerClosed: UInt32 = 0x2000
-    /// Each arrival is told once, so that bytes that aren't enough don't wake the thread for ever.
+    /// Each arrival is told once, so that bytes that aren't enough don't wake the thread indefinitely.
     private static let edge: UInt32 = 1 << 31
 
     init(
@@ -223,7 +223,10 @@ private struct AcceptorLoop {
 
     private mutating func receive(from giver: Int32) {
         while true {
-            var (byte, socket, count, sender) = (UInt8(0), Int32(-1), 0, pid_t(0))
+            var byte = UInt8(0)
+            var socket = Int32(-1)
+            var count = 0
+            var sender = pid_t(0)
             let received = mesh_receive(giver, &byte, 1, &socket, 1, &count, &sender)
             guard received > 0 else {
                 if received == 0 || (errno != EAGAIN && errno != EINTR) {

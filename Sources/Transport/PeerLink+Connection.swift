@@ -92,7 +92,8 @@ extension PeerLink {
 
     /// Nil once it is their turn.
     private func waitForRelays(_ target: DialTarget) -> TimeAmount? {
-        let (now, due) = (MonotonicTime.current(), dialledAt + target.relayTimeout)
+        let now = MonotonicTime.current()
+        let due = dialledAt + target.relayTimeout
         return now < due ? .nanoseconds(Int64((due - now).nanoseconds)) : nil
     }
 
@@ -238,9 +239,9 @@ extension PeerLink {
         if let timerDeadline, timer != nil, timerDeadline <= deadline { return }
         timer?.cancel()
         timerDeadline = deadline
-        let span = deadline - MonotonicTime.current()
+        let duration = deadline - MonotonicTime.current()
         timer = eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(clamping: span.nanoseconds) + 1_000_000)
+            in: .nanoseconds(Int64(clamping: duration.nanoseconds) + 1_000_000)
         ) { self.timerFired() }
     }
 

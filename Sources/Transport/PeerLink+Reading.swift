@@ -4,7 +4,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-extension PeerLink: LinkSocketUser {
+extension PeerLink: LinkSocketHandler {
     func socketRead(_ input: inout ByteBuffer) {
         guard phase == .handshaking || phase == .established else { return }
         let now = Now.current()
@@ -86,7 +86,7 @@ extension PeerLink: LinkSocketUser {
             }
         }
         if let failure { throw failure }
-        if phase == .handshaking, session?.hasFirstFlight == true { delegate?.linkGreeted(self) }
+        if phase == .handshaking, session?.hasFirstFlight == true { delegate?.linkBeganHandshake(self) }
         try readFrames(from: base, at: now)
     }
 

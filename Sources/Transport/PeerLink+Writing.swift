@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 
-extension PeerLink: TurnUser {
+extension PeerLink: TurnHandler {
     /// Sends payload of the workload. False: it was taken, but stop reading from the local socket until
     /// the end's `becameSendable`. A stream that is gone swallows it.
     package func write(_ bytes: ByteBuffer, on id: StreamID) -> Bool {

@@ -6,7 +6,7 @@
 //      ▲──────────────┘ (next endpoint)
 //
 //   Endpoints are dialled one after the other, the next as soon as one fails or says nothing for `dialPause`, and relays
-//   last. The first that connects gets the handshake; a connection that comes later is closed, and dialled anew should
+//   last. The first that connects gets the handshake; a connection that comes later is closed, and dialled again should
 //   that handshake fail.
 //
 //   A link lives on one event loop. Reading: whatever a read brought is cut into records, all of them
@@ -37,9 +37,9 @@ import Workloads
 
 package protocol PeerLinkDelegate: AnyObject {
     /// The peer has proved that it knows this sidecar's static key: its first flight is there. Needn't be implemented.
-    func linkGreeted(_ link: PeerLink)
+    func linkBeganHandshake(_ link: PeerLink)
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer)
-    /// The peer has proved itself anew, with a new certificate or just new keys.
+    /// The peer has proved itself again, with a new certificate or just new keys.
     func linkRenewed(_ link: PeerLink, _ peer: SessionPeer)
     /// The peer wants a flow. Its bytes are held until `attach`.
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpen)
@@ -52,7 +52,7 @@ package protocol PeerLinkDelegate: AnyObject {
 }
 
 extension PeerLinkDelegate {
-    package func linkGreeted(_ link: PeerLink) {}
+    package func linkBeganHandshake(_ link: PeerLink) {}
 }
 
 /// The workload's side of a stream: a local socket.
@@ -184,7 +184,7 @@ package final class PeerLink {
     }
 
     /// The newest measurement.
-    package var roundTrip: MonotonicTime.Span? { session?.roundTrip }
+    package var roundTrip: MonotonicTime.Duration? { session?.roundTrip }
 
     /// Whether the session's keys depend on ML-KEM, too.
     package var isHybrid: Bool { session?.isHybrid == true }
@@ -212,7 +212,7 @@ package final class PeerLink {
 
     /// Measures a round trip through the session: `answered` gets it, or nil where the link ends before, or
     /// too many are on their way already.
-    package func ping(_ answered: @escaping (MonotonicTime.Span?) -> Void) {
+    package func ping(_ answered: @escaping (MonotonicTime.Duration?) -> Void) {
         let now = MonotonicTime.current()
         guard phase == .established, pings.count < Limits.linkPingsMaximum,
             let number = session?.ping(at: now)
@@ -321,7 +321,7 @@ package final class PeerLink {
 
 struct LinkPing {
     let sent: MonotonicTime
-    let answered: (MonotonicTime.Span?) -> Void
+    let answered: (MonotonicTime.Duration?) -> Void
 
     func answered(at now: MonotonicTime) { answered(now - sent) }
 }

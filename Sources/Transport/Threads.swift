@@ -45,10 +45,10 @@ package final class ThreadLock: @unchecked Sendable {
     package func wait() { pthread_cond_wait(condition, mutex) }
 
     /// - Returns: false when the time has passed.
-    package func wait(atMost span: MonotonicTime.Span) -> Bool {
+    package func wait(atMost duration: MonotonicTime.Duration) -> Bool {
         var end = timespec()
         clock_gettime(CLOCK_MONOTONIC, &end)
-        let nanoseconds = UInt64(end.tv_nsec) + span.nanoseconds
+        let nanoseconds = UInt64(end.tv_nsec) + duration.nanoseconds
         end.tv_sec += Int(nanoseconds / 1_000_000_000)
         end.tv_nsec = Int(nanoseconds % 1_000_000_000)
         return pthread_cond_timedwait(condition, mutex, &end) == 0

@@ -9,6 +9,6 @@ extension Limits {
     package static let linkPingsMaximum = 16
     /// What is read of the answer to a request that this process makes.
     package static let postAnswerBytesMaximum = 65_536
-    /// A log is begun anew past this size; one older file stays.
+    /// A log is begun again past this size; one older file stays.
     package static let logBytesMaximum = 1 << 20
 }

@@ -23,8 +23,8 @@ package enum VolumeChecks {
     }
 
     private static func volumesAside(_ paths: MeshPaths) -> [Finding] {
-        let failures = LeftChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
-        let names = KeptVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
+        let failures = OrphanedChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
+        let names = ManagedVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
         guard let first = names.first else { return failures }
         let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
         return failures + [
@@ -60,18 +60,18 @@ package enum VolumeChecks {
         let settings = group.backups.first ?? BackupSettings()
         let state = noted.counting(for: settings)
         func ago(_ time: UInt64) -> String {
-            time == 0 ? "never" : Amount.span(seconds: max(0, WallClock.now() - Int(time))) + " ago"
+            time == 0 ? "never" : Amount.duration(seconds: max(0, WallClock.now() - Int(time))) + " ago"
         }
         let text =
             "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
-            + (BackupTrial.all(of: group, paths).isEmpty
+            + (RestoreCheck.all(of: group, paths).isEmpty
                 ? ", without a start" : ", started from it \(ago(state.startTime))")
         if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
         // The next backup would find it, which may be a day later.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageHost.ownName(paths),
             FileStatus(settings.repository + "/config") == nil,
-            let loss = try? BackupPlace(settings, of: group, paths).loss(nil)
+            let loss = try? BackupDestination(settings, of: group, paths).loss(nil)
         {
             return .bad("backups", text, fix: loss.description)
         }

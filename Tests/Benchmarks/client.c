@@ -166,8 +166,8 @@ static void first(const char *host, const char *port, int seconds) {
         if (descriptor < 0) continue;
         char byte;
         // An answer that stays out for so long has been lost.
-        struct timeval patience = {.tv_sec = 3};
-        setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+        struct timeval timeout = {.tv_sec = 3};
+        setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
         if (send(descriptor, request, request_length, MSG_NOSIGNAL) == request_length &&
             recv(descriptor, &byte, 1, 0) == 1) {
             printf("%lld\n", (long long)now());

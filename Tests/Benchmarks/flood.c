@@ -1,4 +1,4 @@
-// Strangers at a sidecar's port, as many as one core can send: flood PORT RECORDED SECONDS KIND
+// Unauthenticated peers at a sidecar's port, as many as one core can send: flood PORT RECORDED SECONDS KIND
 //
 // KIND: bogus (first flights of the right form with wrong tags), silent (connections that say nothing), slow (a
 // byte each, and never the rest), replay (the recorded flight again), mixed (each in turn). Each connection comes
@@ -34,8 +34,8 @@ static int open_connection(int port, unsigned number) {
     struct linger reset = {1, 0};
     setsockopt(connection, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &one, sizeof one);
     setsockopt(connection, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
-    struct timeval patience = {1, 0};
-    setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+    struct timeval timeout = {1, 0};
+    setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
     struct sockaddr_in from = {.sin_family = AF_INET,
                                .sin_addr.s_addr = htonl(0x7F010000u + (number * 7919u & 0xFFFFFFu) % 0xFE0000u)};
     struct sockaddr_in to = {

@@ -6,7 +6,7 @@
 //       opens COUNT connections, moves a message on each, prints "open", and then sends so many messages of 16
 //       bytes each second, on one flow after the other. What comes back is compared with what was sent.
 //
-// SIGUSR2 has it forget the flows that have ended, and open as many anew, which it says again. SIGUSR1 has it
+// SIGUSR2 has it forget the flows that have ended, and reopen as many, which it says again. SIGUSR1 has it
 // write REPORT, a line for each flow that it knows, with 0 for what never came:
 //
 //       PORT LAST END HOW SENT RECEIVED WRONG SLOWEST

@@ -59,7 +59,7 @@ class Workload:
         return [process for process in self._mesh_sidecars() if self._is_stack(process)]
 
     def _mesh_sidecars(self):
-        # By the program's file name: threads and the userland stack give themselves other names.
+        # By the program's file name: threads and the user-space stack give themselves other names.
         found = []
         for process in family(self.launcher.pid):
             arguments = command_line(process)

@@ -33,7 +33,7 @@ package enum AlertDelivery {
     }
 
     package static func send(_ message: AlertMessage, isTest: Bool = false) throws(Failure) {
-        guard let curl = ProgramSearch.find("curl", folder: "/", searchPath: "") else {
+        guard let curl = ProgramSearch.find("curl", directory: "/", searchPath: "") else {
             throw Failure(kind: .noCurl)
         }
         let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
@@ -49,7 +49,8 @@ package enum AlertDelivery {
         ]
         let input = ToolRun.Pipe(STDIN_FILENO) { _ = writeAll($0, Array(request.body.utf8)) }
         guard let run = try? ToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
-        let (code, answer) = (run.status >> 8 & 0xFF, Int(String(decoding: run.output, as: UTF8.self)) ?? 0)
+        let code = run.status >> 8 & 0xFF
+        let answer = Int(String(decoding: run.output, as: UTF8.self)) ?? 0
         guard !run.hasSucceeded || message.receiver.form != .mail && !(200..<300).contains(answer) else {
             return
         }

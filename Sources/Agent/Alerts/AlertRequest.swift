@@ -66,11 +66,12 @@ struct AlertRequest {
     }
 
     private static func text(of message: AlertMessage) -> String {
-        let (incident, trouble) = (message.incident, message.incident.trouble)
+        let incident = message.incident
+        let trouble = message.incident.trouble
         let lines: [String]
         if message.isEnd, let end = incident.end {
-            let span = Amount.span(seconds: Int(end.seconds - incident.since.seconds))
-            lines = ["This problem ended at \(end.shortText), after \(span)."]
+            let duration = Amount.duration(seconds: Int(end.seconds - incident.since.seconds))
+            lines = ["This problem ended at \(end.shortText), after \(duration)."]
         } else {
             let subject =
                 trouble.kind.isOfService ? "\(trouble.name) on \(trouble.host): " : "\(trouble.title): "

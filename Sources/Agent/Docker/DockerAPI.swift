@@ -27,7 +27,7 @@ package struct DockerAPI {
     static let connectionsMaximum = 128
 
     package static func runIfNamed(_ words: [String]) {
-        guard words.count == 3, words[0] == DockerName.serverVerb else { return }
+        guard words.count == 3, words[0] == DockerName.serverSubcommand else { return }
         _ = mesh_close_range(3, .max)
         // All that it has started ends with it.
         signal(SIGTERM) { _ in
@@ -38,7 +38,7 @@ package struct DockerAPI {
         chdir("/")
         RunnerClient.forbidStart()
         let api = DockerAPI(
-            project: DockerProject(namespace: words[1], instanceFolder: words[2], paths: .current()))
+            project: DockerProject(namespace: words[1], instanceDirectory: words[2], paths: .current()))
         let server = HTTPServer(
             listener: dup(STDIN_FILENO), connectionsMaximum: connectionsMaximum, refusesWhenFull: true,
             idleSeconds: 60)
@@ -73,10 +73,10 @@ package struct DockerAPI {
         default: return DockerAPI.unknown
         }
         let all: [DockerContainer]
-        do throws(Complaint) { all = try project.awaitedContainers() } catch {
+        do throws(CommandError) { all = try project.awaitedContainers() } catch {
             return DockerAPI.failure(.unavailable, error.description)
         }
-        do throws(Complaint) { return try route(path, request, all, connection) } catch {
+        do throws(CommandError) { return try route(path, request, all, connection) } catch {
             return DockerAPI.failure(.badRequest, error.description)
         }
     }
@@ -87,7 +87,7 @@ package struct DockerAPI {
 
     private func route(
         _ path: [String], _ request: DockerRequest, _ all: [DockerContainer], _ connection: Int32
-    ) throws(Complaint) -> HTTPResponse? {
+    ) throws(CommandError) -> HTTPResponse? {
         func stream(_ type: String, _ send: (HTTPStream) -> Void) -> HTTPResponse? {
             guard request.method == "GET" else { return HTTPResponse(type: type) }
             HTTPStream(HTTPResponse(type: type, headers: DockerAPI.headers), to: connection).map(send)

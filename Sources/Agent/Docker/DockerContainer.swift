@@ -144,17 +144,18 @@ extension DockerContainer {
     }
 
     private func status(at now: Int) -> String {
-        let span = DockerContainer.span(max(0, now - since))
+        let duration = DockerContainer.duration(max(0, now - since))
         switch state {
         case .created: return "Created"
         case .restarting: return "Restarting (\(exitCode))"
-        case .exited: return "Exited (\(exitCode)) \(span) ago"
+        case .exited: return "Exited (\(exitCode)) \(duration) ago"
         case .running:
-            return "Up \(span)" + (health.map { $0 == .starting ? " (health: starting)" : " (\($0))" } ?? "")
+            return "Up \(duration)"
+                + (health.map { $0 == .starting ? " (health: starting)" : " (\($0))" } ?? "")
         }
     }
 
-    private static func span(_ seconds: Int) -> String {
+    private static func duration(_ seconds: Int) -> String {
         let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
         let (size, name) = units.first { seconds >= 2 * $0.0 } ?? (1, seconds == 1 ? "second" : "seconds")
         return "\(seconds / size) \(name)"

@@ -37,7 +37,8 @@ struct DockerEvents {
         }
         for container in new {
             let former = before[container.id]
-            let (ran, runs) = (former?.state == .running, container.state == .running)
+            let ran = former?.state == .running
+            let runs = container.state == .running
             let goesOn = ran && runs && former.map(container.continues) == true
             // A run that began and ended between two looks.
             let wasBrief =

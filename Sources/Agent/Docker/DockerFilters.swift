@@ -13,14 +13,14 @@ struct DockerFilters: Equatable {
 
     init(values: [String: [String]]) { self.values = values }
 
-    init(_ text: String?, known: Set<String>) throws(Complaint) {
+    init(_ text: String?, known: Set<String>) throws(CommandError) {
         guard let text, !text.isEmpty else { return }
         guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else {
-            throw Complaint("the filters aren't a JSON object", fix: "write {\"label\": [\"a=b\"]}")
+            throw CommandError("the filters aren't a JSON object", fix: "write {\"label\": [\"a=b\"]}")
         }
         for member in members {
             guard known.contains(member.key) else {
-                throw Complaint(
+                throw CommandError(
                     "the filter \(member.key) isn't known",
                     fix: "use \(known.sorted().joined(separator: ", "))")
             }
@@ -64,7 +64,8 @@ struct DockerFilters: Equatable {
     /// A part of the name. Of docker's regular expressions only `^`, `^/?` and `$` are known: a client's pattern must not
     /// be able to keep a processor of the host busy.
     private static func matches(_ name: String, _ pattern: String) -> Bool {
-        let (begins, ends) = (pattern.hasPrefix("^"), pattern.hasSuffix("$"))
+        let begins = pattern.hasPrefix("^")
+        let ends = pattern.hasSuffix("$")
         let part = pattern.dropFirst(pattern.hasPrefix("^/?") ? 3 : begins ? 1 : 0).dropLast(ends ? 1 : 0)
         if begins { return ends ? name == part : name.hasPrefix(part) }
         return ends ? name.hasSuffix(part) : part.isEmpty || name.contains(part)

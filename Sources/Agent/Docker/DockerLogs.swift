@@ -17,13 +17,13 @@ struct DockerLogs {
     private let until: Int?
 
     init(_ request: DockerRequest, of container: DockerContainer, among all: [DockerContainer])
-        throws(Complaint)
+        throws(CommandError)
     {
         self.container = container
         hasSiblings = container.siblings(among: all).count > 1
         streams = ["stdout", "stderr"].filter(request.flags.contains)
         guard !streams.isEmpty else {
-            throw Complaint("no stream is chosen", fix: "add stdout=1 or stderr=1")
+            throw CommandError("no stream is chosen", fix: "add stdout=1 or stderr=1")
         }
         since = request.since
         until = request.until

@@ -13,17 +13,17 @@ import Workloads
 struct DockerProject {
     let namespace: String
     /// Of the workload that asks.
-    let instanceFolder: String
+    let instanceDirectory: String
     let paths: MeshPaths
 
     /// Waits for a runner that is starting again. One that doesn't hear the domain tells of this host alone.
-    func awaitedContainers() throws(Complaint) -> [DockerContainer] {
+    func awaitedContainers() throws(CommandError) -> [DockerContainer] {
         let start = monotonicMilliseconds()
         while case let waited = monotonicMilliseconds() - start, waited < 15_000 {
             if let found = try? containers(needsDomain: waited < 5_000) { return found }
             usleep(100_000)
         }
-        throw Complaint("mesh-runner doesn't answer", fix: "try again, or see mesh ps on the host")
+        throw CommandError("mesh-runner doesn't answer", fix: "try again, or see mesh ps on the host")
     }
 
     /// Nil while no runner can tell.
@@ -35,7 +35,8 @@ struct DockerProject {
         }
         var works = try DomainHosts(own: runner).placed().works
         if let domain = try DomainHosts(runner) {
-            let (list, hosts) = (try domain.placed(), try domain.all())
+            let list = try domain.placed()
+            let hosts = try domain.all()
             guard list.isHeard || !needsDomain else { return nil }
             works += list.works
             for host in hosts where host.isAlive && host.hostStatus.host != list.host {
@@ -51,16 +52,17 @@ struct DockerProject {
             absent.state = work.isWanted ? .created : .exited
             found[absent.slot] = absent
         }
-        let table = try? FileContent.read(instanceFolder + "/" + MeshPaths.addressesName, atMost: 16 << 20)
+        let table = try? FileContent.read(instanceDirectory + "/" + MeshPaths.addressesName, atMost: 16 << 20)
         let addresses = table.flatMap { try? VirtualAddresses(canonical: $0) }
         return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses) }
     }
 
     private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
         var container = DockerProject.container(kept)
-        // The runner's own count begins anew with each runner.
-        let folder = paths.keptFolder(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
-        if container.state == .running, let launch = FileStatus(folder + "/launch") {
+        // The runner's own count begins again with each runner.
+        let directory =
+            paths.managedDirectory(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
+        if container.state == .running, let launch = FileStatus(directory + "/launch") {
             container.since = launch.modified
         }
         return container
@@ -71,14 +73,14 @@ struct DockerProject {
         let now = WallTime.current()
         let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
         let slots = Set(told.map(\.slot))
-        let claimed = status.claims.filter {
+        let claimed = status.assignments.filter {
             $0.key.workload.namespace == namespace && !slots.contains($0.key)
         }
         return (told.map { DockerProject.container($0.row(at: now)) } + claimed.map(DockerProject.container))
             .map {
                 var container = $0
                 container.host = status.host
-                container.run = Int(truncatingIfNeeded: status.claims[container.slot]?.version ?? 0)
+                container.run = Int(truncatingIfNeeded: status.assignments[container.slot]?.version ?? 0)
                 return container
             }
     }
@@ -91,8 +93,9 @@ struct DockerProject {
             case .waiting: kept.lastEnd.isEmpty ? .created : .restarting
             case .ended, .stopped: .exited
             }
-        (container.run, container.restarts) = (Int(kept.process), Int(clamping: kept.restarts))
-        container.since = WallClock.now() - (kept.state == .waiting ? 0 : Int(kept.span.seconds))
+        container.run = Int(kept.process)
+        container.restarts = Int(clamping: kept.restarts)
+        container.since = WallClock.now() - (kept.state == .waiting ? 0 : Int(kept.duration.seconds))
         if container.state == .running {
             container.health = kept.health?.state
         } else {
@@ -119,7 +122,8 @@ struct DockerProject {
             container.health =
                 signs.contains(.unhealthy) ? .unhealthy : signs.contains(.healthy) ? .healthy : .starting
         } else if signs.contains(.ended) {
-            (container.state, container.exitCode) = (.restarting, 1)
+            container.state = .restarting
+            container.exitCode = 1
         }
         return container
     }
@@ -143,12 +147,15 @@ struct DockerProject {
         let imageName = try? ImageName(parsing: config.image.name)
         let image = imageName.flatMap { ImageStore(paths: paths).image($0) }
         if spec.health == nil, container.host != nil { container.health = nil }
-        (container.image, container.limits) = (config.image.name, config.limits)
+        container.image = config.image.name
+        container.limits = config.limits
         container.imageID = imageName.flatMap { spec.images[$0] } ?? image?.digest ?? ""
         let entrypoint = config.image.entrypoint.isEmpty ? image?.entrypoint ?? [] : config.image.entrypoint
         container.program = (entrypoint + config.command + (image?.command ?? [])).first { !$0.isEmpty } ?? ""
-        (container.ownLabels, container.imageLabels) = (spec.labels, image?.labels ?? [])
-        (container.exposed, container.published) = (image?.ports ?? [], config.publish + spec.published)
+        container.ownLabels = spec.labels
+        container.imageLabels = image?.labels ?? []
+        container.exposed = image?.ports ?? []
+        container.published = config.publish + spec.published
         return container
     }
 }

@@ -32,7 +32,7 @@ struct DockerRequest: ParsedRequest, Equatable {
         if request.query["stream"] == nil { flags.append("stream") }
         limit = request.query["limit"].flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
         tail = request.query["tail"].flatMap { Int($0) }.flatMap { $0 >= 0 ? $0 : nil }
-        do throws(Complaint) {
+        do throws(CommandError) {
             if path == ["containers", "json"] {
                 filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofContainers)
             } else if path == ["events"] {
@@ -78,11 +78,11 @@ extension HTTPRequest {
     }
 
     /// Milliseconds since 1970 of `1767225600.5` or an RFC 3339 time in UTC; nil where none is given.
-    fileprivate func time(_ name: String) throws(Complaint) -> Int? {
+    fileprivate func time(_ name: String) throws(CommandError) -> Int? {
         guard let text = query[name], !text.isEmpty else { return nil }
         guard let seconds = Double(text) ?? WallClock.seconds(rfc3339: text).map(Double.init),
             abs(seconds) < Double(DockerRequest.timeMaximum / 1_000)
-        else { throw Complaint("\(name)=\(text) is no time", fix: "give seconds since 1970") }
+        else { throw CommandError("\(name)=\(text) is no time", fix: "give seconds since 1970") }
         return seconds > 0 ? Int((seconds * 1_000).rounded(.up)) : nil
     }
 }

@@ -26,7 +26,8 @@ struct DockerStats {
     private let others: DomainUsage
 
     init(_ container: DockerContainer, among all: [DockerContainer], _ others: DomainUsage) {
-        (self.container, self.others) = (container, others)
+        self.container = container
+        self.others = others
         rank = container.siblings(among: all).count { $0.state == .running && $0.slot < container.slot }
         launcher = container.host == nil && container.run > 0 ? mesh_pidfd_open(pid_t(container.run)) : -1
     }
@@ -56,7 +57,8 @@ struct DockerStats {
 
     /// A sample each second, until a program on this host ends.
     func send(to stream: HTTPStream) {
-        var (before, last) = (Reading(), Reading())
+        var before = Reading()
+        var last = Reading()
         while !hasEnded {
             let reading = read(within: before.time == 0 ? 900 : DomainUsage.usualAge)
             if reading.milliseconds != last.milliseconds { before = last }

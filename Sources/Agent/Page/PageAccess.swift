@@ -13,7 +13,7 @@ import Primitives
 
 package struct PageAccess {
     /// The first part of all paths but the word's.
-    let folder: String
+    let directory: String
     private let cookie: String
     private let word = SharedBytes()
     private let announce: (_ word: String, _ isFirst: Bool) -> Void
@@ -21,17 +21,19 @@ package struct PageAccess {
     private static let secretBytes = 16
 
     /// - Parameter announce: tells the user each word.
-    package init(announce: @escaping (_ word: String, _ isFirst: Bool) -> Void) throws(Complaint) {
-        (folder, cookie) = (try PageAccess.secret(), "mesh=" + (try PageAccess.secret()))
+    package init(announce: @escaping (_ word: String, _ isFirst: Bool) -> Void) throws(CommandError) {
+        directory = try PageAccess.secret()
+        cookie = "mesh=" + (try PageAccess.secret())
         self.announce = announce
         let first = try PageAccess.secret()
         guard word.update({ $0 = Array(first.utf8) }) != nil else {
-            throw Complaint("the page's token can't be saved: \(errorText(errno))", fix: "free some memory")
+            throw CommandError(
+                "the page's token can't be saved: \(errorText(errno))", fix: "free some memory")
         }
         announce(first, true)
     }
 
-    private static func secret() throws(Complaint) -> String {
+    private static func secret() throws(CommandError) -> String {
         try KeyFiles.random().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
@@ -47,12 +49,14 @@ package struct PageAccess {
         announce(next, false)
         var response = HTTPResponse.text(.seeOther, "welcome")
         response.headers = [
-            "Location: /\(folder)/", "Set-Cookie: \(cookie); Path=/\(folder)/; HttpOnly; SameSite=Lax",
+            "Location: /\(directory)/", "Set-Cookie: \(cookie); Path=/\(directory)/; HttpOnly; SameSite=Lax",
         ]
         return response
     }
 
-    func isFolder(_ text: String) -> Bool { isEqualInConstantTime(Array(folder.utf8), Array(text.utf8)) }
+    func isDirectory(_ text: String) -> Bool {
+        isEqualInConstantTime(Array(directory.utf8), Array(text.utf8))
+    }
 
     /// Whether it comes from a browser that had a word, and not on behalf of another site.
     func mayReadData(_ request: HTTPRequest) -> Bool {

@@ -1,4 +1,4 @@
-// The page's script, first part: it fetches the verbs' JSON, and joins it into hosts, services and calls.
+// The page's script, first part: it fetches the commands' JSON, and joins it into hosts, services and calls.
 
 extension PageFiles {
     static let dataScript = #"""

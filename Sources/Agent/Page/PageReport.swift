@@ -35,17 +35,19 @@ enum PageReport {
     }
 
     /// A failure becomes the last line of the answer's warning.
-    func answer(_ directories: MeshDirectories) -> Answer {
-        var answer = Answer(text: "")
-        do { try fill(&answer, directories) } catch { answer.warning += "mesh: \(Complaint(error))\n" }
+    func answer(_ directories: MeshDirectories) -> CommandOutput {
+        var answer = CommandOutput(text: "")
+        do { try fill(&answer, directories) } catch { answer.warning += "mesh: \(CommandError(error))\n" }
         return answer
     }
 
-    private func fill(_ answer: inout Answer, _ directories: MeshDirectories) throws {
+    private func fill(_ answer: inout CommandOutput, _ directories: MeshDirectories) throws {
         let paths: MeshPaths = directories.paths
         let all = HostSelection()
         switch self {
-        case .ps: answer = try PsReport.answer(try RunnerClient.ofKept(directories), hosts: all, isJSON: true)
+        case .ps:
+            answer = try PsReport.answer(
+                try RunnerClient.connectIfWorkloadsExist(directories), hosts: all, isJSON: true)
         case .status:
             let instances: JSON = StatusReport.json(try Instance.all(in: paths), HostFigures(paths))
             answer.text = "\(JSON.object(["instances": instances]))\n"

@@ -1,4 +1,4 @@
-// The page's routes. Its data is the JSON of mesh's own verbs, so it shows what the user's commands would, and no more.
+// The page's routes. Its data is the JSON of mesh's own commands, so it shows what they would, and no more.
 
 import HostSupport
 import Identity
@@ -33,7 +33,7 @@ package struct PageSite {
         guard PageAccess.namesLoopback(request), let first = request.path.first else {
             return PageSite.refusal
         }
-        guard access.isFolder(first) else {
+        guard access.isDirectory(first) else {
             // A browser fetches ahead while the address is typed, and may throw that away.
             let isVisit = request.method == "GET" && request.headers["sec-purpose"] == nil
             return (isVisit && request.path.count == 1 ? access.redeem(first) : nil) ?? PageSite.refusal
@@ -63,11 +63,12 @@ package struct PageSite {
         let late: String =
             "mesh \(name) didn't answer within \(PageSite.timeoutSeconds) s; try it on the host"
         return HTTPResponse(
-            type: "text/plain; charset=utf-8", body: body ?? PageSite.body(Answer(text: "", warning: late)))
+            type: "text/plain; charset=utf-8",
+            body: body ?? PageSite.body(CommandOutput(text: "", warning: late)))
     }
 
     /// A line of JSON with the warnings, and then the report as it is.
-    private static func body(_ answer: Answer) -> [UInt8] {
+    private static func body(_ answer: CommandOutput) -> [UInt8] {
         let facts: JSON = .object([
             "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallClock.now()),
             "errors": .text(answer.warning),

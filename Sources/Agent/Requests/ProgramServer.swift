@@ -50,12 +50,12 @@ final class ProgramServer {
         if query.kind == .exec {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
             if order.hasTerminal { words.append(Array("-t".utf8)) }
-            if let folder = order.folder { words.append("--workdir=".utf8 + folder) }
+            if let directory = order.directory { words.append("--workdir=".utf8 + directory) }
             if let program = order.program { words.append(Array("--program=\(program)".utf8)) }
             // Not on the command line, which every user of this host can read.
             let file = mesh_memory_file("variables")
             guard file >= 0, writeAll(file, order.encoded()), fcntl(file, F_SETFD, 0) == 0 else {
-                throw Complaint("the request is too large", fix: "shorten the command")
+                throw CommandError("the request is too large", fix: "shorten the command")
             }
             variables = [Array("\(OrderedRun.orderVariable)=\(file)".utf8)]
         } else {
@@ -64,18 +64,20 @@ final class ProgramServer {
         words += [Array(instance.utf8), Array("--".utf8)] + order.words
         var streams = [Int32](repeating: terminal?.programs ?? -1, count: 3)
         if let terminal {
-            (input, outputs) = (terminal.own, [(terminal.own, .output)])
+            input = terminal.own
+            outputs = [(terminal.own, .output)]
         } else {
             let pipes = try (0..<3).map { _ in try ProgramStreams.pipe(owner: geteuid()) }
             streams = [pipes[0].0, pipes[1].1, pipes[2].1]
-            (input, outputs) = (pipes[0].1, [(pipes[1].0, .output), (pipes[2].0, .error)])
+            input = pipes[0].1
+            outputs = [(pipes[1].0, .output), (pipes[2].0, .error)]
             for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
         }
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGHUP) {
             execute(words, variables, streams)
         }
         guard let child else {
-            throw Complaint("no process can be started: \(errorText(errno))", fix: "see mesh check there")
+            throw CommandError("no process can be started: \(errorText(errno))", fix: "see mesh check there")
         }
         process = child
         signal(SIGPIPE, SIG_IGN)
@@ -88,7 +90,7 @@ final class ProgramServer {
         }
         setsid()
         if terminal != nil { _ = ioctl(streams[0], UInt(TIOCSCTTY), 0) }
-        for (place, stream) in streams.enumerated() { dup2(stream, Int32(place)) }
+        for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }
         for variable in variables { if let text = copy(variable) { putenv(text) } }
         let arguments = CStrings(copies: words.map(copy))
         execv(arguments.pointers[0]!, arguments.pointers)
@@ -131,7 +133,8 @@ final class ProgramServer {
         else {
             throw HostMessage.unexpected
         }
-        let (first, second) = (ProgramFrame.number(0, in: frame), ProgramFrame.number(1, in: frame))
+        let first = ProgramFrame.number(0, in: frame)
+        let second = ProgramFrame.number(1, in: frame)
         switch frame.first.flatMap(ProgramFrame.init) {
         case .input?: waiting.append(frame.dropFirst())
         case .signal?: kill(process, Int32(first))
@@ -147,7 +150,8 @@ final class ProgramServer {
             guard count > 0 else {
                 // The end, or nobody reads: the caller gets no more credit.
                 if terminal == nil, input >= 0 { close(input) }
-                (input, waiting) = (-1, [])
+                input = -1
+                waiting = []
                 return
             }
             waiting[0] = bytes.dropFirst(count)

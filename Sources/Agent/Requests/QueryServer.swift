@@ -12,7 +12,10 @@ final class QueryServer {
     let paths: MeshPaths
     private var checkedAt = monotonicMilliseconds()
 
-    init(_ link: HostLink, _ paths: MeshPaths) { (self.link, self.paths) = (link, paths) }
+    init(_ link: HostLink, _ paths: MeshPaths) {
+        self.link = link
+        self.paths = paths
+    }
 
     func serve(_ query: HostQuery) throws {
         guard !link.peer.operates.isEmpty else { throw refusal() }
@@ -46,8 +49,8 @@ final class QueryServer {
 
     func covers(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }
 
-    func refusal(of workload: String? = nil) -> Complaint {
-        Complaint(
+    func refusal(of workload: String? = nil) -> CommandError {
+        CommandError(
             "\(link.peer.host) has no valid operator's key\(workload.map { " for \($0)" } ?? "")",
             fix: "type this on a host that operates the domain (mesh hosts)")
     }

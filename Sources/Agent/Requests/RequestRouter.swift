@@ -30,7 +30,7 @@ final class RequestRouter {
                 }
                 try link.send(try answer(request))
                 link.stream.setTimeout(seconds: HostLink.workSeconds)
-            } catch { return try refuse(Complaint(error)) }
+            } catch { return try refuse(CommandError(error)) }
         }
     }
 
@@ -57,7 +57,7 @@ final class RequestRouter {
         return .done
     }
 
-    private func refuse(_ reason: Complaint) throws {
+    private func refuse(_ reason: CommandError) throws {
         volumes?.resume()
         try link.send(.refused(what: reason.what, fix: reason.fix))
         // The caller may still be sending blocks, and reads the reason after the last one.

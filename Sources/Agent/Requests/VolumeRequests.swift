@@ -22,9 +22,12 @@ final class VolumeRequests {
 
     init(_ link: HostLink, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else {
-            throw Complaint("it doesn't hear the other hosts yet", fix: "try again")
+            throw CommandError("it doesn't hear the other hosts yet", fix: "try again")
         }
-        (self.link, self.paths, self.own, self.hosts) = (link, paths, own, hosts)
+        self.link = link
+        self.paths = paths
+        self.own = own
+        self.hosts = hosts
     }
 
     func resume() {
@@ -41,7 +44,7 @@ final class VolumeRequests {
     func operated(_ volume: String) throws -> VolumeGroup {
         let group = try hosts.group(withVolume: volume)
         guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
-            throw Complaint(
+            throw CommandError(
                 "\(link.peer.host) has no operator's key for \(group.title)",
                 fix: "type this on a host that operates the domain (mesh hosts)")
         }
@@ -50,7 +53,7 @@ final class VolumeRequests {
 
     private func refuseUninvited(_ group: VolumeGroup) throws {
         guard own.mayRun(group.workloads) else {
-            throw Complaint("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+            throw CommandError("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
     }
 
@@ -65,17 +68,18 @@ final class VolumeRequests {
         guard group.home == peer.host, record.source == peer.host, peer.mayRun(group.workloads),
             record.volumes.allSatisfy(group.volumes.contains), record.workloads == group.workloads
         else {
-            throw Complaint("its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
+            throw CommandError(
+                "its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
         }
         try refuseUninvited(group)
         guard processor == CopySender.processor else {
-            throw Complaint(
+            throw CommandError(
                 "its processor is \(CopySender.processor), and the data was written on \(processor)",
                 fix: "add a host of the same kind")
         }
         let records = VolumeRecords(paths: paths)
         if let newer = records.copies(of: record.volumes).first, newer.epoch > record.epoch {
-            throw Complaint(
+            throw CommandError(
                 "it has a copy of newer data, from \(newer.source)",
                 fix: "if that isn't needed, remove it there: mesh volume remove \(newer.volumes[0])")
         }
@@ -108,10 +112,12 @@ final class VolumeRequests {
         for member in group.members {
             let described = member.spec.paths.filter { !$0.hasPrefix("/") }
             let failure =
-                described.isEmpty ? "" : DeviceCatalog(paths.deviceFolders).edits(of: described).failure
-            guard failure.isEmpty else { throw Complaint(failure, fix: "\(member.spec.workload) needs it") }
+                described.isEmpty ? "" : DeviceCatalog(paths.deviceDirectories).edits(of: described).failure
+            guard failure.isEmpty else {
+                throw CommandError(failure, fix: "\(member.spec.workload) needs it")
+            }
             if let path = member.spec.paths.first(where: { $0.hasPrefix("/") && FileStatus($0) == nil }) {
-                throw Complaint(
+                throw CommandError(
                     "\(path) isn't there, which \(member.spec.workload) mounts",
                     fix: "copy it there: mesh moves named volumes alone")
             }
@@ -123,7 +129,7 @@ final class VolumeRequests {
         try refuseUninvited(group)
         let records = VolumeRecords(paths: paths)
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
-            throw Complaint(
+            throw CommandError(
                 "it no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: group.volumes)
@@ -141,7 +147,7 @@ final class VolumeRequests {
                 peer.mayOperate(record.workloads)
                     || peer.mayRun(record.workloads) && peer.host == home ?? record.source
             else {
-                throw Complaint(
+                throw CommandError(
                     "its copy of \(volume) isn't \(peer.host)'s",
                     fix: "remove it there: mesh volume remove \(volume)")
             }
@@ -153,22 +159,22 @@ final class VolumeRequests {
 
     func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard group.home == own.host else {
-            throw Complaint("its order has \(group.title) on \(group.home)", fix: "try again")
+            throw CommandError("its order has \(group.title) on \(group.home)", fix: "try again")
         }
         guard !host.isEmpty else {
             return try CopySender.renew(group, among: try hosts.all(), tries: 5, paths)
         }
         if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
-            throw Complaint(
+            throw CommandError(
                 "a program there still writes to the volume", fix: "see mesh status there, and end it")
         }
         let paths = paths
         let link =
             try target.flatMap { $0.peer.host == host ? $0 : nil }
-            ?? Complaint.at(host) { try HostLink(to: host, paths) }
+            ?? CommandError.at(host) { try HostLink(to: host, paths) }
         target = link
         let sender = try CopySender(group, tries: 5, paths)
-        try Complaint.at(host) { try sender.send(over: link) }
+        try CommandError.at(host) { try sender.send(over: link) }
         if isLast {
             try KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
             resumptions = []

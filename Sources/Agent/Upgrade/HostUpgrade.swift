@@ -17,11 +17,11 @@ import SystemIO
 import Workloads
 
 package final class HostUpgrade {
-    /// No verb of the command's own.
-    static let verb = "upgrade-host"
+    /// A hidden subcommand.
+    static let subcommand = "upgrade-host"
 
     private let request: UpgradeRequest
-    private let place: MeshDirectories
+    private let directories: MeshDirectories
     private let paths: MeshPaths
     private var installation: Installation
     /// The node and the runner, from their end until the next one answers; with the unit that ran each.
@@ -30,7 +30,7 @@ package final class HostUpgrade {
     private var replaced: RunningSidecar?
 
     package static func runIfNamed(_ words: [String]) {
-        guard words.count == 2, words[0] == verb else { return }
+        guard words.count == 2, words[0] == subcommand else { return }
         // No program that is started here may hold the lock.
         _ = mesh_close_range(3, .max)
         _ = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 3)
@@ -42,15 +42,17 @@ package final class HostUpgrade {
         exit(0)
     }
 
-    private init(_ request: UpgradeRequest, _ place: MeshDirectories) {
-        (self.request, self.place, paths) = (request, place, place.paths)
+    private init(_ request: UpgradeRequest, _ directories: MeshDirectories) {
+        self.request = request
+        self.directories = directories
+        paths = directories.paths
         installation = Installation(paths, for: request.digests)
     }
 
     // MARK: Reports
 
-    static func failure(_ complaint: Complaint) -> JSON {
-        .object(["end": .bool(true), "what": .text(complaint.what), "fix": .text(complaint.fix)])
+    static func failure(_ failure: CommandError) -> JSON {
+        .object(["end": .bool(true), "what": .text(failure.what), "fix": .text(failure.fix)])
     }
 
     private func report(_ json: JSON) {
@@ -74,40 +76,41 @@ package final class HostUpgrade {
                     takesLeaders: request.takesLeaders)
                 outcome = .object(["end": .bool(true), "leaders": .number(left)])
             } catch {
-                outcome = HostUpgrade.failure(goBack(after: Complaint(error)))
+                outcome = HostUpgrade.failure(goBack(after: CommandError(error)))
                 if files == [.package] {
                     say("dpkg may list the new version until a package is installed again")
                 }
             }
         } catch {
-            outcome = HostUpgrade.failure(Complaint(error))
+            outcome = HostUpgrade.failure(CommandError(error))
         }
-        ReleaseFile.removeAll(in: paths.nextReleaseFolder)
+        ReleaseFile.removeAll(in: paths.nextReleaseDirectory)
         report(outcome)
     }
 
-    private func goBack(after failure: Complaint) -> Complaint {
+    private func goBack(after failure: CommandError) -> CommandError {
         say("going back: \(failure.what)")
         do {
             var sources: [ReleaseFile: String] = [:]
             for file in ReleaseFile.executables {
-                installation.wanted[file] = installation.digests.of(file.path(in: paths.formerReleaseFolder))
+                installation.wanted[file] = installation.digests.of(
+                    file.path(in: paths.formerReleaseDirectory))
             }
             for file in installation.outdatedFiles {
-                sources[file] = file.path(in: paths.formerReleaseFolder)
+                sources[file] = file.path(in: paths.formerReleaseDirectory)
             }
-            try ReleaseFile.copy(sources, to: installation.folder)
+            try ReleaseFile.copy(sources, to: installation.directory)
             for file in [ReleaseFile.node, .runner] where stopped[file] != nil { try start(file) }
             if let replaced, !replaced.revive() {
-                throw Complaint("\(replaced.name) has no sidecar", fix: "see mesh status")
+                throw CommandError("\(replaced.name) has no sidecar", fix: "see mesh status")
             }
             _ = try replaceProcesses(
                 waitSeconds: 0, readySeconds: RunningSidecar.recoverySeconds, takesLeaders: true)
-            return Complaint("\(failure.what), so the former executables run again", fix: failure.fix)
+            return CommandError("\(failure.what), so the former executables run again", fix: failure.fix)
         } catch {
-            return Complaint(
-                "\(failure.what), and going back has failed: \(Complaint(error).what)",
-                fix: "install the former release again, which \(paths.formerReleaseFolder) holds")
+            return CommandError(
+                "\(failure.what), and going back has failed: \(CommandError(error).what)",
+                fix: "install the former release again, which \(paths.formerReleaseDirectory) holds")
         }
     }
 
@@ -115,16 +118,17 @@ package final class HostUpgrade {
 
     /// An upgrade that is repeated, or comes back for its leaders, keeps those of its first attempt.
     private func keepFormer() throws {
-        let folder = paths.formerReleaseFolder
+        let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)
-        let (markFile, outdated) = (folder + "/before", installation.outdatedFiles)
+        let markFile = directory + "/before"
+        let outdated = installation.outdatedFiles
         let isKept = (try? FileContent.read(markFile, atMost: 1_024)) == mark
         guard !isKept || !outdated.isEmpty else { return }
         var sources: [ReleaseFile: String] = [:]
-        for file in ReleaseFile.executables { sources[file] = file.path(in: installation.folder) }
+        for file in ReleaseFile.executables { sources[file] = file.path(in: installation.directory) }
         // Where the release is installed already, only its running predecessors have the former files.
         let own = try installation.survey().sidecars.first {
-            $0.instance.folder.hasPrefix(paths.instancesFolder + "/")
+            $0.instance.directory.hasPrefix(paths.instancesDirectory + "/")
         }
         for (file, process) in [
             (ReleaseFile.sidecar, own?.process), (.node, installation.process(of: .node)),
@@ -134,34 +138,35 @@ package final class HostUpgrade {
             else { continue }
             sources[file] = path
         }
-        try KeyFiles.makeFolder(folder)
-        ReleaseFile.removeAll(in: folder)
-        try ReleaseFile.copy(sources.filter { link($0.value, $0.key.path(in: folder)) != 0 }, to: folder)
+        try KeyFiles.makeDirectory(directory)
+        ReleaseFile.removeAll(in: directory)
+        try ReleaseFile.copy(
+            sources.filter { link($0.value, $0.key.path(in: directory)) != 0 }, to: directory)
         try KeyFiles.replace(markFile, mark)
     }
 
     private func install(_ files: [ReleaseFile]) throws {
         guard !files.isEmpty else { return }
         if files == [.package] {
-            try installPackage(ReleaseFile.package.path(in: paths.nextReleaseFolder))
+            try installPackage(ReleaseFile.package.path(in: paths.nextReleaseDirectory))
         } else {
             let sources = Dictionary(
-                uniqueKeysWithValues: files.map { ($0, $0.path(in: paths.nextReleaseFolder)) })
-            try ReleaseFile.copy(sources, to: installation.folder, digests: request.digests)
+                uniqueKeysWithValues: files.map { ($0, $0.path(in: paths.nextReleaseDirectory)) })
+            try ReleaseFile.copy(sources, to: installation.directory, digests: request.digests)
         }
         if let file = installation.outdatedFiles.first {
-            throw Complaint(
-                "\(file.path(in: installation.folder)) isn't the new one after the installation",
+            throw CommandError(
+                "\(file.path(in: installation.directory)) isn't the new one after the installation",
                 fix: "see dpkg --verify mesh")
         }
-        say("installed in \(installation.folder)")
+        say("installed in \(installation.directory)")
     }
 
-    private func installPackage(_ path: String) throws(Complaint) {
+    private func installPackage(_ path: String) throws(CommandError) {
         guard installation.digests.of(path) == request.digests[.package] else {
-            throw Complaint("the package has changed during the upgrade", fix: "try again")
+            throw CommandError("the package has changed during the upgrade", fix: "try again")
         }
-        // dpkg refuses to work without root's folders on the PATH.
+        // dpkg refuses to work without root's directories on the PATH.
         let searchPath = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"
         let run = try ToolRun.run([
             "env", "PATH=\(searchPath):/usr/sbin:/sbin", "DEBIAN_FRONTEND=noninteractive", "dpkg",
@@ -169,27 +174,28 @@ package final class HostUpgrade {
             path,
         ])
         guard run.hasSucceeded else {
-            let said = run.complaints.split(separator: "\n").prefix(3).joined(separator: " ")
-            throw Complaint("dpkg has failed: \(said)", fix: "install the package by apt on that host")
+            let said = run.errorOutput.split(separator: "\n").prefix(3).joined(separator: " ")
+            throw CommandError("dpkg has failed: \(said)", fix: "install the package by apt on that host")
         }
     }
 
     /// Executables for another processor, or that need other libraries, fail here before any workload depends on them.
-    private func tryLaunch() throws(Complaint) {
+    private func tryLaunch() throws(CommandError) {
         let deadline = monotonicMilliseconds() + 60_000
         let trials = [
-            [ReleaseFile.command.path(in: installation.folder), "--version"],
+            [ReleaseFile.command.path(in: installation.directory), "--version"],
             [
-                ReleaseFile.launcher.path(in: installation.folder), "--name", "mesh/upgrade-trial", "--join",
+                ReleaseFile.launcher.path(in: installation.directory), "--name", "mesh/upgrade-trial",
+                "--join",
                 "--", "true",
             ],
         ]
         for words in trials {
             let run = try ToolRun.run(words, hasStalled: { monotonicMilliseconds() > deadline })
             guard !run.hasSucceeded else { continue }
-            let said = run.complaints.split(separator: "\n").joined(separator: " ")
-            throw Complaint(
-                "the new release can't start a workload (\(said.isEmpty ? run.lastComplaint : said))",
+            let said = run.errorOutput.split(separator: "\n").joined(separator: " ")
+            throw CommandError(
+                "the new release can't start a workload (\(said.isEmpty ? run.lastFailure : said))",
                 fix: "name a release that was built for this host")
         }
     }
@@ -216,17 +222,17 @@ package final class HostUpgrade {
         let group = String(
             decoding: (try? FileContent.read("/proc/\(process)/cgroup", atMost: 4_096)) ?? [], as: UTF8.self)
         let units = file == .node ? ["mesh-node.service", "mesh-system.service"] : ["mesh-runner.service"]
-        let isLinked = file == .node && (try? RunningNode(place).status().neighbours > 0) == true
+        let isLinked = file == .node && (try? RunningNode(directories).status().neighbours > 0) == true
         stopped[file] = .some(units.first { group.hasSuffix("/\($0)\n") })
         let pidfd = mesh_pidfd_open(process)
         defer { if pidfd >= 0 { close(pidfd) } }
         kill(process, SIGTERM)
         guard pidfd < 0 || Poll.wait(for: .input(pidfd), milliseconds: 30_000) == .ready else {
-            throw Complaint("\(file.rawValue) doesn't end", fix: "look at process \(process)")
+            throw CommandError("\(file.rawValue) doesn't end", fix: "look at process \(process)")
         }
         try start(file)
         // New sidecars have to hear of their callees, and the next host's work needs this one's heartbeat.
-        if isLinked { _ = try RunningNode(place).isLinked(within: 30) }
+        if isLinked { _ = try RunningNode(directories).isLinked(within: 30) }
         if file == .runner { try? DomainHosts.running(paths)?.waitUntilHeard() }
         say("\(file.rawValue) has restarted")
     }
@@ -238,7 +244,11 @@ package final class HostUpgrade {
                 _ = waitUntil(seconds: 10) { installation.process(of: file) != nil }
             }
         }
-        if file == .node { _ = try RunningNode(place) } else { _ = try RunnerClient.started(place).list() }
+        if file == .node {
+            _ = try RunningNode(directories)
+        } else {
+            _ = try RunnerClient.started(directories).list()
+        }
         stopped.removeValue(forKey: file)
     }
 }

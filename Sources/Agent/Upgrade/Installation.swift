@@ -1,4 +1,4 @@
-// The folder of this host's executables, and the processes that run them, compared with a release.
+// The directory of this host's executables, and the processes that run them, compared with a release.
 
 import Glibc
 import HostClient
@@ -12,37 +12,38 @@ import Workloads
 
 struct Installation {
     let paths: MeshPaths
-    let folder = ProgramSearch.ownFolder
+    let directory = ProgramSearch.ownDirectory
     /// The digests that files and processes are to have.
     var wanted: [ReleaseFile: String]
     let digests = FileDigests()
 
     init(_ paths: MeshPaths, for wanted: [ReleaseFile: String]) {
-        (self.paths, self.wanted) = (paths, wanted)
+        self.paths = paths
+        self.wanted = wanted
     }
 
     // MARK: Files
 
     var outdatedFiles: [ReleaseFile] {
-        ReleaseFile.executables.filter { digests.of($0.path(in: folder)) != wanted[$0] }
+        ReleaseFile.executables.filter { digests.of($0.path(in: directory)) != wanted[$0] }
     }
 
-    var isWritable: Bool { access(folder, W_OK) == 0 }
+    var isWritable: Bool { access(directory, W_OK) == 0 }
 
     /// The files that have to come.
-    func neededFiles() throws(Complaint) -> [ReleaseFile] {
+    func neededFiles() throws(CommandError) -> [ReleaseFile] {
         let outdated = outdatedFiles
         guard !outdated.isEmpty else { return [] }
         guard isWritable else {
-            throw Complaint(
-                "\(folder) holds another release, and this user can't write there",
+            throw CommandError(
+                "\(directory) holds another release, and this user can't write there",
                 fix: "have root install the new one there, and repeat this command")
         }
-        let owner = try? ToolRun.run(["dpkg", "--search", ReleaseFile.launcher.path(in: folder)])
+        let owner = try? ToolRun.run(["dpkg", "--search", ReleaseFile.launcher.path(in: directory)])
         guard owner?.hasSucceeded == true else { return outdated }
         guard wanted[.package] != nil else {
-            throw Complaint(
-                "\(folder) holds another release, which belongs to a package",
+            throw CommandError(
+                "\(directory) holds another release, which belongs to a package",
                 fix: "name the new package: mesh upgrade ./mesh_VERSION.deb")
         }
         return [.package]
@@ -50,16 +51,16 @@ struct Installation {
 
     // MARK: Processes
 
-    /// The folder of a process's executable; nil where this user may not see it.
-    static func folder(of process: pid_t) -> String? {
-        ProgramSearch.folder(ofLink: "/proc/\(process)/exe")
+    /// The directory of a process's executable; nil where this user may not see it.
+    static func directory(of process: pid_t) -> String? {
+        ProgramSearch.directory(ofLink: "/proc/\(process)/exe")
     }
 
     func isOutdated(_ process: pid_t, _ file: ReleaseFile) -> Bool {
         if let digest = digests.of("/proc/\(process)/exe") { return digest != wanted[file] }
         // A node hides its executable from its own user.
         var status = stat()
-        guard stat(file.path(in: folder), &status) == 0, let age = Installation.age(of: process) else {
+        guard stat(file.path(in: directory), &status) == 0, let age = Installation.age(of: process) else {
             return false
         }
         let now = Int(WallTime.current().milliseconds)
@@ -86,25 +87,25 @@ struct Installation {
                 frameBytesMaximum: 0),
             let process = connection.peer
         else { return nil }
-        return Installation.folder(of: process) ?? folder == folder ? process : nil
+        return Installation.directory(of: process) ?? directory == directory ? process : nil
     }
 
     /// The sidecars that run another release, and why some others stay as they are.
     func survey() throws -> Survey {
         var survey = Survey()
-        let instances = try AdminClient.$patience.withValue(RunningSidecar.patience) {
+        let instances = try AdminClient.$timeout.withValue(RunningSidecar.timeout) {
             try Instance.all(in: paths)
         }
         let domain = DomainHosts.running(paths)
         let own = ImageHost.ownName(paths)
         let others = ((try? domain?.all()) ?? []).filter { $0.isAlive && $0.hostStatus.host != own }
         let elsewhere = Set(
-            others.flatMap { $0.hostStatus.claims.filter { $0.value.standing == .ready }.keys }
+            others.flatMap { $0.hostStatus.assignments.filter { $0.value.standing == .ready }.keys }
                 .map(\.workload.description))
         for instance in instances where instance.workload != HostSocket.caller {
             let name = "\(instance.workload) (\(instance.label))"
             guard let process = instance.report["sidecar_pid"].integer.flatMap(pid_t.init(exactly:)),
-                let home = Installation.folder(of: process)
+                let home = Installation.directory(of: process)
             else {
                 if case .failure = instance.status {
                     survey.notes.append("\(name) doesn't answer, and stays")
@@ -112,7 +113,7 @@ struct Installation {
                 continue
             }
             guard isOutdated(process, .sidecar) else { continue }
-            if home != folder {
+            if home != directory {
                 survey.notes.append("\(name) stays, since it runs from \(home); upgrade with the mesh there")
             } else if HostSocket.isCarrier(instance.workload)
                 || instance.workload == WorkloadName.domainStore.description
@@ -136,7 +137,7 @@ struct Installation {
         /// In the order of their replacement.
         var sidecars: [RunningSidecar] = []
         var needsNewNode = false
-        /// Its own workloads begin anew with it.
+        /// Its own workloads begin again with it.
         var needsNewRunner = false
         var notes: [String] = []
 
@@ -146,14 +147,17 @@ struct Installation {
     // MARK: The plan
 
     func plan(_ waitSeconds: Int) throws -> JSON {
-        let (files, survey) = (try neededFiles(), try survey())
+        let files = try neededFiles()
+        let survey = try survey()
         let isCurrent = files.isEmpty && survey.isCurrent
         var lines: [String] = isCurrent ? ["nothing is to be replaced"] : []
         if !files.isEmpty {
             let names = files == [.package] ? "the package" : files.map(\.rawValue).joined(separator: ", ")
-            lines.append("installs \(names) in \(folder)")
+            lines.append("installs \(names) in \(directory)")
         }
-        if !isCurrent, !isWritable { lines.append("can't go back, since this user can't write to \(folder)") }
+        if !isCurrent, !isWritable {
+            lines.append("can't go back, since this user can't write to \(directory)")
+        }
         if survey.needsNewNode { lines.append("mesh-node restarts") }
         lines += survey.sidecars.map { "\($0.name): \($0.forecast(waitSeconds))" }
         if survey.needsNewRunner { lines.append("mesh-runner restarts") }

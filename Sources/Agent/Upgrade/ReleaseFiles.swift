@@ -21,31 +21,31 @@ package enum ReleaseFile: String, CaseIterable {
     static let executables = allCases.filter { $0 != .package }
     static let bytesMaximum = 1 << 30
 
-    func path(in folder: String) -> String { folder + "/" + rawValue }
+    func path(in directory: String) -> String { directory + "/" + rawValue }
 
     /// Writes it beside its place, to which `commit` moves it.
     ///
     /// - Parameter next: gives its content in pieces, and an empty one at the end.
-    func prepare(in folder: String, digest: String?, _ next: () throws -> [UInt8]) throws {
-        let fresh = fresh(in: folder)
+    func prepare(in directory: String, digest: String?, _ next: () throws -> [UInt8]) throws {
+        let fresh = fresh(in: directory)
         unlink(fresh)
         let file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o700)
-        guard file >= 0 else { throw unwritten(in: folder) }
+        guard file >= 0 else { throw unwritten(in: directory) }
         defer { close(file) }
         var (hash, count) = (SHA256.Incremental(), 0)
         do {
             while case let piece = try next(), !piece.isEmpty {
                 count += piece.count
                 guard count <= ReleaseFile.bytesMaximum else {
-                    throw Complaint("\(rawValue) has more than 1 GiB", fix: "name a release of mesh")
+                    throw CommandError("\(rawValue) has more than 1 GiB", fix: "name a release of mesh")
                 }
                 hash.update(piece)
-                guard writeAll(file, piece) else { throw unwritten(in: folder) }
+                guard writeAll(file, piece) else { throw unwritten(in: directory) }
             }
-            guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: folder) }
+            guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: directory) }
             let found = hash.finalize().hex
             guard digest ?? found == found else {
-                throw Complaint("\(rawValue) has changed during the upgrade", fix: "try again")
+                throw CommandError("\(rawValue) has changed during the upgrade", fix: "try again")
             }
         } catch {
             unlink(fresh)
@@ -53,33 +53,35 @@ package enum ReleaseFile: String, CaseIterable {
         }
     }
 
-    func commit(in folder: String) throws(Complaint) {
-        guard Durable.rename(fresh(in: folder), to: path(in: folder)) else { throw unwritten(in: folder) }
+    func commit(in directory: String) throws(CommandError) {
+        guard Durable.rename(fresh(in: directory), to: path(in: directory)) else {
+            throw unwritten(in: directory)
+        }
     }
 
     /// No file takes its place before all are written, so a full disk changes nothing.
     static func copy(
-        _ sources: [ReleaseFile: String], to folder: String, digests: [ReleaseFile: String] = [:]
+        _ sources: [ReleaseFile: String], to directory: String, digests: [ReleaseFile: String] = [:]
     )
         throws
     {
-        defer { for file in sources.keys { unlink(file.fresh(in: folder)) } }
+        defer { for file in sources.keys { unlink(file.fresh(in: directory)) } }
         for (file, path) in sources {
             let source = try HeldFile(path)
-            try file.prepare(in: folder, digest: digests[file], source.pieces())
+            try file.prepare(in: directory, digest: digests[file], source.pieces())
         }
-        for file in allCases where sources[file] != nil { try file.commit(in: folder) }
+        for file in allCases where sources[file] != nil { try file.commit(in: directory) }
     }
 
-    static func removeAll(in folder: String) {
-        for name in entries(of: folder) { unlink(folder + "/" + name) }
+    static func removeAll(in directory: String) {
+        for name in entries(of: directory) { unlink(directory + "/" + name) }
     }
 
-    private func fresh(in folder: String) -> String { "\(folder)/.\(rawValue).new" }
+    private func fresh(in directory: String) -> String { "\(directory)/.\(rawValue).new" }
 
-    private func unwritten(in folder: String) -> Complaint {
-        Complaint(
-            "\(path(in: folder)) can't be written: \(errorText(errno))",
+    private func unwritten(in directory: String) -> CommandError {
+        CommandError(
+            "\(path(in: directory)) can't be written: \(errorText(errno))",
             fix: "check that directory's room and permissions")
     }
 }
@@ -89,15 +91,16 @@ package final class HeldFile {
     private let descriptor: Int32
     private let path: String
 
-    init(_ path: String) throws(Complaint) {
+    init(_ path: String) throws(CommandError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         var status = stat()
         guard descriptor >= 0, fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
             let reason = descriptor < 0 ? errorText(errno) : "it is no plain file"
             if descriptor >= 0 { close(descriptor) }
-            throw Complaint("\(path) can't be read: \(reason)", fix: "check its name and permissions")
+            throw CommandError("\(path) can't be read: \(reason)", fix: "check its name and permissions")
         }
-        (self.descriptor, self.path) = (descriptor, path)
+        self.descriptor = descriptor
+        self.path = path
     }
 
     deinit { close(descriptor) }
@@ -109,7 +112,7 @@ package final class HeldFile {
             let piece = try [UInt8](unsafeUninitializedCapacity: 1 << 18) { buffer, filled in
                 let count = pread(descriptor, buffer.baseAddress, buffer.count, offset)
                 guard count >= 0 else {
-                    throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its disk")
+                    throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its disk")
                 }
                 filled = count
             }
@@ -142,34 +145,35 @@ final class FileDigests {
 package struct ReleaseSource {
     package private(set) var files: [ReleaseFile: HeldFile] = [:]
 
-    /// - Parameter path: a Debian package, an unpacked archive, or the folder of the executables.
+    /// - Parameter path: a Debian package, an unpacked archive, or the directory of the executables.
     package init(_ path: String, _ paths: MeshPaths) throws {
-        guard FileStatus(path)?.isFolder != true else {
+        guard FileStatus(path)?.isDirectory != true else {
             try openExecutables(below: path, of: path)
             return
         }
         files[.package] = try HeldFile(path)
-        let folder = "\(paths.upgradeFolder)/unpacked-\(getpid())"
-        try KeyFiles.makeFolder(folder)
-        defer { _ = try? removeTree(folder) }
-        let unpacked = try? ToolRun.run(["dpkg-deb", "--extract", "--", path, folder])
+        let directory = "\(paths.upgradeDirectory)/unpacked-\(getpid())"
+        try KeyFiles.makeDirectory(directory)
+        defer { _ = try? removeTree(directory) }
+        let unpacked = try? ToolRun.run(["dpkg-deb", "--extract", "--", path, directory])
         guard unpacked?.hasSucceeded == true else {
-            throw Complaint(
-                "\(path) can't be unpacked: \(unpacked?.lastComplaint ?? "dpkg-deb isn't installed")",
+            throw CommandError(
+                "\(path) can't be unpacked: \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
                 fix: "name mesh's Debian package, or the directory of an unpacked archive")
         }
-        try openExecutables(below: folder, of: path)
+        try openExecutables(below: directory, of: path)
     }
 
-    private mutating func openExecutables(below top: String, of given: String) throws(Complaint) {
-        let folder = ["", "/bin", "/usr/bin", "/.build/release"].map { top + $0 }.first { folder in
-            ReleaseFile.executables.allSatisfy { FileStatus($0.path(in: folder))?.isFolder == false }
+    private mutating func openExecutables(below top: String, of given: String) throws(CommandError) {
+        let directory = ["", "/bin", "/usr/bin", "/.build/release"].map { top + $0 }.first { directory in
+            ReleaseFile.executables.allSatisfy { FileStatus($0.path(in: directory))?.isDirectory == false }
         }
-        guard let folder else {
+        guard let directory else {
             let names = ReleaseFile.executables.map(\.rawValue).sorted().joined(separator: ", ")
-            throw Complaint("\(given) holds no release of mesh", fix: "name a directory with all of \(names)")
+            throw CommandError(
+                "\(given) holds no release of mesh", fix: "name a directory with all of \(names)")
         }
-        for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: folder)) }
+        for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: directory)) }
     }
 
     /// The pieces of these files, one file after another.
@@ -184,14 +188,14 @@ package struct ReleaseSource {
 }
 
 extension MeshPaths {
-    var upgradeFolder: String { state + "/upgrade" }
+    var upgradeDirectory: String { state + "/upgrade" }
     /// Files that have come, until they are installed.
-    var nextReleaseFolder: String { upgradeFolder + "/next" }
-    var formerReleaseFolder: String { upgradeFolder + "/former" }
+    var nextReleaseDirectory: String { upgradeDirectory + "/next" }
+    var formerReleaseDirectory: String { upgradeDirectory + "/former" }
 }
 
 extension ToolRun {
-    var lastComplaint: String {
-        complaints.split(separator: "\n").last.map(String.init) ?? "it ended with wait status \(status)"
+    var lastFailure: String {
+        errorOutput.split(separator: "\n").last.map(String.init) ?? "it ended with wait status \(status)"
     }
 }

@@ -19,10 +19,11 @@ struct RunningSidecar {
     /// For a strong replica to catch up, and for a former release to come back.
     static let recoverySeconds = 60
     /// For an answer, in milliseconds. A busy sidecar mustn't be taken for a silent one.
-    static let patience = 15_000
+    static let timeout = 15_000
 
     init(_ instance: Instance, process: pid_t, hasOthers: Bool) {
-        (self.instance, self.process) = (instance, process)
+        self.instance = instance
+        self.process = process
         self.hasOthers = hasOthers && instance.configuration?.isServer == true
         facts = RunningSidecar.get("/replace", of: instance)
         launcher = instance.report["launcher_pid"].integer.flatMap(pid_t.init(exactly:)) ?? 0
@@ -37,8 +38,8 @@ struct RunningSidecar {
     var rank: Int { leads ? 2 : handsOver ? 1 : 0 }
 
     /// Nil unless it is a success.
-    private static func ask(_ question: AdminQuestion, of instance: Instance) -> AdminAnswer? {
-        let answer = try? AdminClient.ask([(instance.socket, question)], patience: patience)[0].get()
+    private static func ask(_ question: AdminQuery, of instance: Instance) -> AdminAnswer? {
+        let answer = try? AdminClient.ask([(instance.socket, question)], timeout: timeout)[0].get()
         return answer?.isOK == true ? answer : nil
     }
 
@@ -85,7 +86,7 @@ struct RunningSidecar {
     // MARK: The replacement
 
     /// - Returns: false where the workload has ended meanwhile.
-    func replace(waitSeconds: Int, readySeconds: Int) throws(Complaint) -> Bool {
+    func replace(waitSeconds: Int, readySeconds: Int) throws(CommandError) -> Bool {
         let wait = hasOthers ? waitSeconds : 0
         // Its role and readiness may have changed while others were replaced.
         let before = facts.flatMap { _ in RunningSidecar.get("/replace", of: instance) }
@@ -95,7 +96,7 @@ struct RunningSidecar {
         }
         if facts != nil { _ = post("/replace", "\(wait)") }
         if !waitUntil(seconds: facts == nil ? 0 : wait + 10, { hasMadeWay }) {
-            if Installation.folder(of: process) != nil { kill(process, SIGKILL) }
+            if Installation.directory(of: process) != nil { kill(process, SIGKILL) }
             _ = waitUntil(seconds: 10) { hasMadeWay }
         }
         guard waitUntil(seconds: readySeconds, { hasEnded || isBack }) else {
@@ -123,7 +124,7 @@ struct RunningSidecar {
     }
 
     private var hasEnded: Bool {
-        FileStatus(instance.folder) == nil || launcher <= 1 || kill(launcher, 0) != 0
+        FileStatus(instance.directory) == nil || launcher <= 1 || kill(launcher, 0) != 0
     }
 
     private var hasMadeWay: Bool {
@@ -153,9 +154,10 @@ struct RunningSidecar {
         return !answer.isOK || role != "waiting" && !(asVoter && role == "learner")
     }
 
-    private func trouble(_ text: String) -> Complaint {
-        Complaint(
-            "the new sidecar of \(name) \(text)", fix: "see \(instance.folder)/\(MeshPaths.sidecarLogName)")
+    private func trouble(_ text: String) -> CommandError {
+        CommandError(
+            "the new sidecar of \(name) \(text)", fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)"
+        )
     }
 }
 

@@ -62,7 +62,7 @@ package struct UpgradeRequest: Equatable {
 }
 
 extension UpgradeRequest {
-    init(_ json: JSON) throws(Complaint) {
+    init(_ json: JSON) throws(CommandError) {
         var digests: [ReleaseFile: String] = [:]
         for (file, digest) in zip(ReleaseFile.allCases, json["digests"].list) { digests[file] = digest.text }
         let files = json["files"].list.compactMap { $0.text.flatMap(ReleaseFile.init) }

@@ -28,19 +28,19 @@ package struct UpgradeService {
         case .receive:
             let lock = try lock()
             defer { close(lock) }
-            try KeyFiles.makeFolder(paths.nextReleaseFolder)
-            ReleaseFile.removeAll(in: paths.nextReleaseFolder)
+            try KeyFiles.makeDirectory(paths.nextReleaseDirectory)
+            ReleaseFile.removeAll(in: paths.nextReleaseDirectory)
             for file in request.files {
-                try file.prepare(in: paths.nextReleaseFolder, digest: request.digests[file], pieces)
-                try file.commit(in: paths.nextReleaseFolder)
+                try file.prepare(in: paths.nextReleaseDirectory, digest: request.digests[file], pieces)
+                try file.commit(in: paths.nextReleaseDirectory)
             }
         case .start: try start(request)
         case .follow: try follow(request, send)
         }
     }
 
-    private func lock() throws(Complaint) -> Int32 {
-        try KeyFiles.makeFolder(paths.runtime)
+    private func lock() throws(CommandError) -> Int32 {
+        try KeyFiles.makeDirectory(paths.runtime)
         let lock = try create(lockFile)
         // The last one may have reported its end a moment ago.
         for _ in 0..<200 {
@@ -48,13 +48,13 @@ package struct UpgradeService {
             usleep(10_000)
         }
         close(lock)
-        throw Complaint("another upgrade is under way", fix: "try again once it has ended")
+        throw CommandError("another upgrade is under way", fix: "try again once it has ended")
     }
 
-    private func create(_ path: String) throws(Complaint) -> Int32 {
+    private func create(_ path: String) throws(CommandError) -> Int32 {
         let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
-            throw Complaint("\(path) can't be made: \(errorText(errno))", fix: "check that directory")
+            throw CommandError("\(path) can't be made: \(errorText(errno))", fix: "check that directory")
         }
         return file
     }
@@ -65,17 +65,19 @@ package struct UpgradeService {
         unlink(reportsFile)
         let reports = try create(reportsFile)
         defer { close(reports) }
-        let program = ReleaseFile.command.path(in: ProgramSearch.ownFolder)
+        let program = ReleaseFile.command.path(in: ProgramSearch.ownDirectory)
         var start = ChildProcess(
-            [program, HostUpgrade.verb, request.json.description],
+            [program, HostUpgrade.subcommand, request.json.description],
             descriptors: [
                 .copy(lock, to: STDIN_FILENO), .copy(reports, to: STDOUT_FILENO), .null(STDERR_FILENO),
             ])
-        (start.group, start.unblocksSignals) = (.ownSession, true)
+        start.group = .ownSession
+        start.unblocksSignals = true
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
         guard start.spawn() != nil else {
-            throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+            throw CommandError(
+                "\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
     }
 
@@ -87,7 +89,8 @@ package struct UpgradeService {
 
     /// Until the last report. `null` says that the work goes on.
     private func follow(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
-        var (sent, sentAt) = (request.skip, monotonicMilliseconds())
+        var sent = request.skip
+        var sentAt = monotonicMilliseconds()
         while true {
             let isOver = !isUnderWay
             let reports = (FileBytes.read(reportsFile, limit: 16 << 20) ?? []).split(separator: 10)
@@ -97,7 +100,8 @@ package struct UpgradeService {
             if reports.last?["end"].bool == true { return }
             guard !isOver else {
                 return try send(
-                    HostUpgrade.failure(Complaint("the upgrade was interrupted", fix: "repeat this command")))
+                    HostUpgrade.failure(
+                        CommandError("the upgrade was interrupted", fix: "repeat this command")))
             }
             if monotonicMilliseconds() - sentAt > 1_000 {
                 try send(.null)

@@ -97,26 +97,28 @@ struct ComposeInspection {
         _ entries: [ComposeValue.Entry], by keys: [ComposeKey], at path: String, skips: Set<String> = []
     ) {
         for entry in entries where !skips.contains(entry.key) {
-            let place = path.isEmpty ? entry.key : "\(path).\(entry.key)"
+            let location = path.isEmpty ? entry.key : "\(path).\(entry.key)"
             guard let row = keys.first(where: { $0.name == entry.key }) else {
-                if !entry.key.hasPrefix("x-") { tell(entry, place, ComposeInspection.unknown(entry, keys)) }
+                if !entry.key.hasPrefix("x-") {
+                    tell(entry, location, ComposeInspection.unknown(entry, keys))
+                }
                 continue
             }
-            tell(entry, place, row.fate)
+            tell(entry, location, row.fate)
             guard row.fate.isDone else { continue }
             switch row.content {
             case .value: break
             case .keys(let below):
                 if case .list = entry.value.content, !ComposeInspection.lists.contains(entry.key) {
                     tell(
-                        entry, place,
+                        entry, location,
                         .refused(
                             "\(entry.key) is a list, and has to be a mapping", fix: "take its dashes away"))
                 }
-                inspect(entry.value, by: below, at: place)
+                inspect(entry.value, by: below, at: location)
             case .named(let below):
                 for named in entry.value.entries {
-                    inspect(named.value, by: below, at: "\(place).\(named.key)")
+                    inspect(named.value, by: below, at: "\(location).\(named.key)")
                 }
             }
         }
@@ -150,7 +152,7 @@ struct ComposeInspection {
     }
 
     private static func unknown(_ entry: ComposeValue.Entry, _ keys: [ComposeKey]) -> ComposeKey.Fate {
-        let near = NearWord.nearest(to: entry.key, among: keys.map(\.name))
+        let near = SpellingSuggestion.nearest(to: entry.key, among: keys.map(\.name))
         let isOwn = ["copies", "backup", "takeover", "egress"].contains(entry.key)
         return .refused(
             "no file of compose has the key \(entry.key) here",

@@ -79,9 +79,9 @@ enum ComposeMerge {
         var entries = try value.pairs(separators: separators)
         if key == "depends_on", case .list = value.content {
             entries = entries.map { entry in
-                let place = entry.value
-                let usual = place.implying([
-                    "condition": place.implying("service_started"), "required": place.implying("true"),
+                let location = entry.value
+                let usual = location.implying([
+                    "condition": location.implying("service_started"), "required": location.implying("true"),
                 ])
                 return .init(key: entry.key, line: entry.line, value: usual)
             }
@@ -150,16 +150,16 @@ enum ComposeMerge {
     /// The later of two entries that are for the same thing, in the place of the first.
     static func unique(_ items: [ComposeValue], _ key: String) -> [ComposeValue] {
         var found: [ComposeValue] = []
-        var places: [String: Int] = [:]
+        var positions: [String: Int] = [:]
         for item in items {
             guard let subject = subject(item, key) else {
                 found.append(item)
                 continue
             }
-            if let place = places[subject] {
-                found[place] = item
+            if let location = positions[subject] {
+                found[location] = item
             } else {
-                places[subject] = found.count
+                positions[subject] = found.count
                 found.append(item)
             }
         }
@@ -174,7 +174,7 @@ enum ComposeMerge {
         case "secrets", "configs":
             let name = item["target"]?.text ?? item["source"]?.text ?? item.text
             return name.map { $0.hasPrefix("/") ? $0 : (key == "secrets" ? "/run/secrets/" : "/") + $0 }
-        case "env_file": return (item["path"] ?? item).text.map { "\(item.source.folder) \($0)" }
+        case "env_file": return (item["path"] ?? item).text.map { "\(item.source.directory) \($0)" }
         case "ports":
             guard item.text == nil else { return item.text }
             return ["host_ip", "published", "target", "protocol"].map { item[$0]?.text ?? "" }

@@ -70,7 +70,7 @@ extension ComposePlan {
             throw ConfigurationError(
                 "\(key) belongs to the network, which is \(owner.key)'s", fix: "move it to \(owner.key)")
         }
-        guard guest.configuration.place.count == .number(1) || project.hasNone(entry.key) else {
+        guard guest.configuration.placement.count == .number(1) || project.hasNone(entry.key) else {
             throw ConfigurationError(
                 "\(entry.key) runs once in each instance of \(owner.key)",
                 fix: "give the number to \(owner.key)")
@@ -108,28 +108,30 @@ extension ComposePlan {
             var program = try program(of: owner)
             // The workload's check is its first program's.
             program.health = nil
-            (joined.configuration.programs, joined.configuration.command) = ([program], [])
-            (joined.configuration.image, joined.configuration.user, joined.build) = (
-                ImageSettings(), .automatic, nil
-            )
+            joined.configuration.programs = [program]
+            joined.configuration.command = []
+            joined.configuration.image = ImageSettings()
+            joined.configuration.user = .automatic
+            joined.build = nil
             joined.configuration.image.hostName = image.hostName
         }
-        let (own, other) = (joined.configuration, guest.configuration)
+        let own = joined.configuration
+        let other = guest.configuration
         let program = try program(of: guest)
         joined.members.append(guest)
         joined.configuration.programs.append(program)
         joined.configuration.limits = ResourceLimits(together: [own.limits, other.limits])
-        joined.configuration.place.reserve.memory += other.place.reserve.memory
-        joined.configuration.place.reserve.processors += other.place.reserve.processors
-        joined.configuration.place.conditions += other.place.conditions.filter {
-            !own.place.conditions.contains($0)
+        joined.configuration.placement.reserve.memory += other.placement.reserve.memory
+        joined.configuration.placement.reserve.processors += other.placement.reserve.processors
+        joined.configuration.placement.conditions += other.placement.conditions.filter {
+            !own.placement.conditions.contains($0)
         }
         joined.configuration.needs += other.needs
         // Each program is started again by its own rule; this one is for the end of all.
         if own.restart != other.restart {
             joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
         }
-        joined.patience = [joined.patience, guest.patience].compactMap { $0 }.max()
+        joined.stopTimeout = [joined.stopTimeout, guest.stopTimeout].compactMap { $0 }.max()
         joined.limits += guest.limits.filter { limit in
             !owner.limits.contains { $0.resource == limit.resource }
         }
@@ -147,12 +149,15 @@ extension ComposePlan {
         let own = service.configuration
         var program = WorkloadProgram(
             name: try ConfigurationGrammar.programName(own.workload.name), command: own.command)
-        (program.image, program.user, program.restart, program.health) = (
-            own.image, own.user, own.restart, own.health
-        )
+        program.image = own.image
+        program.user = own.user
+        program.restart = own.restart
+        program.health = own.health
         program.environment = own.image.environment
-        program.folder = own.image.folder.isEmpty ? nil : own.image.folder
-        (program.image.environment, program.image.folder, program.image.hostName) = ([], "", "")
+        program.directory = own.image.directory.isEmpty ? nil : own.image.directory
+        program.image.environment = []
+        program.image.directory = ""
+        program.image.hostName = ""
         return program
     }
 

@@ -29,9 +29,8 @@ extension ComposePlan {
     }
 
     mutating func noteNetworks() {
-        let (services, declared) = (
-            Dictionary(project.services.map { ($0.key, $0) }) { $1 }, declaredNetworks
-        )
+        let services = Dictionary(project.services.map { ($0.key, $0) }) { $1 }
+        let declared = declaredNetworks
         for index in workloads.indices {
             workloads[index].networks =
                 services[workloads[index].service].map { memberships(of: $0, declared) } ?? []
@@ -54,9 +53,8 @@ extension ComposePlan {
                 network: name ?? "\(project.name.lowercased())_\(key)", isNamed: name != nil,
                 aliases: [service.key] + ["container_name", "hostname"].compactMap { value[$0]?.text }
                     + (value["networks"]?[key]?["aliases"]?.items.compactMap(\.text) ?? []))
-            (membership.calls, membership.accepts) = (
-                value["x-mesh"]?["calls"] == nil, value["x-mesh"]?["accepts"] == nil
-            )
+            membership.calls = value["x-mesh"]?["calls"] == nil
+            membership.accepts = value["x-mesh"]?["accepts"] == nil
             return membership
         }
     }

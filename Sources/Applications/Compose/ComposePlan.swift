@@ -16,7 +16,8 @@ package struct ComposePlan {
     /// What does the same as the labels of Traefik; empty where there are none.
     package private(set) var caddyfile = ""
 
-    package init(_ project: ComposeProject, _ surroundings: ComposeProject.Surroundings, host: ComposeHost) {
+    package init(_ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHost)
+    {
         self.project = project
         namespace = ProgramName.label(project.name)
         var inspection = ComposeInspection()
@@ -32,27 +33,27 @@ package struct ComposePlan {
         var proxy = TraefikLabels()
         let openMiddlewares = TraefikLabels.openMiddlewares(of: services)
         for entry in services {
-            let place = "services.\(entry.key)"
+            let location = "services.\(entry.key)"
             guard project.isChosen(entry) else {
                 let profiles = entry.value["profiles"]?.items.compactMap(\.text).joined(separator: ", ") ?? ""
                 inspection.tell(
-                    entry, place, .otherwise("left out, since its profiles aren't chosen: \(profiles)"))
+                    entry, location, .otherwise("left out, since its profiles aren't chosen: \(profiles)"))
                 continue
             }
             guard let workload = names.workloads[entry.key] else {
                 inspection.tell(
-                    entry, place,
+                    entry, location,
                     .refused(
                         "another service is called \(ProgramName.label(entry.key)), too",
                         fix: "rename one of them"))
                 continue
             }
             var service = ComposeService(
-                entry, workload, names: names, project: project, surroundings: surroundings, host: host)
+                entry, workload, names: names, project: project, readerContext: readerContext, host: host)
             service.openMiddlewares = openMiddlewares
             service.read()
             var own = ComposeInspection()
-            own.inspect(entry.value.entries, by: ComposeKey.service, at: place)
+            own.inspect(entry.value.entries, by: ComposeKey.service, at: location)
             own.add(service.findings)
             // The lines of a step are told with its service.
             if project.steps.contains(entry.key) { own.drop { !$0.isRefusal } }

@@ -11,10 +11,11 @@ extension ComposeProject {
 
     package var dockerName: String { ComposeProject.normalized(name) }
 
-    /// Without those that `driver_opts` makes a folder of the host's, or one in memory.
+    /// Without those that `driver_opts` makes a directory of the host's, or one in memory.
     package var namedVolumes: [NamedVolume] {
         (root["volumes"]?.entries ?? []).compactMap { entry in
-            let (options, external) = (entry.value["driver_opts"], entry.value["external"])
+            let options = entry.value["driver_opts"]
+            let external = entry.value["external"]
             guard (options?["type"]?.text ?? options?["o"]?.text ?? "").isEmpty else { return nil }
             let isExternal = external?["name"] != nil || (try? external?.flag("external")) == true
             let given = entry.value["name"]?.text ?? external?["name"]?.text

@@ -5,7 +5,7 @@ import Workloads
 
 package struct ComposeProject: Sendable {
     /// What a reader of a project gets from outside.
-    package struct Surroundings {
+    package struct ReaderContext {
         /// Of the shell and of `.env`; the former stand before the latter.
         package var variables: [String: String]
         /// What `.env` names and nobody has set.
@@ -37,7 +37,7 @@ package struct ComposeProject: Sendable {
     }
 
     package let name: String
-    package let folder: String
+    package let directory: String
     /// All files as one.
     package let root: ComposeValue
     /// Variables that are wanted and not set, with the place that wants them first.
@@ -53,11 +53,11 @@ package struct ComposeProject: Sendable {
 
     /// - Parameters:
     ///   - paths: whole ones; a later file overrides those before it.
-    ///   - folder: the project's, from which the paths in all of these files are seen.
-    package init(_ paths: [String], folder: String, _ surroundings: Surroundings) throws(FileNote) {
-        var loader = Loader(surroundings)
-        let trees = try loader.trees(paths, folder: folder)
-        let named = try loader.name(in: trees, folder: folder)
+    ///   - directory: the project's, from which the paths in all of these files are seen.
+    package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
+        var loader = Loader(readerContext)
+        let trees = try loader.trees(paths, directory: directory)
+        let named = try loader.name(in: trees, directory: directory)
         loader.writtenName = named
         loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProject.normalized(named)
         let (root, steps) = try ComposeSteps.expanded(try loader.joined(trees))
@@ -66,20 +66,20 @@ package struct ComposeProject: Sendable {
             _ = try service.value["profiles"]?.strings("profiles")
         }
         name = named
-        self.folder = folder
+        self.directory = directory
         self.root = root
-        profiles = surroundings.profiles
+        profiles = readerContext.profiles
         variables = loader.variables
         includedVariables = loader.includedVariables
         self.steps = steps
         let sources = (root["services"]?.entries ?? []).flatMap { $0.value["volumes_from"]?.items ?? [] }
         volumeSources = Set(sources.compactMap { $0.text.map { String($0.prefix { $0 != ":" }) } })
         missing =
-            surroundings.missing
+            readerContext.missing
             + loader.missing.values.sorted { ($0.file ?? "", $0.line) < ($1.file ?? "", $1.line) }
     }
 
-    /// `myapp` for the folder `My.App`, as docker compose tells it to files.
+    /// `myapp` for the directory `My.App`, as docker compose tells it to files.
     static func normalized(_ name: String) -> String {
         let kept = name.lowercased().filter {
             $0.isASCII && ($0.isLetter || $0.isNumber || "_-".contains($0))
@@ -110,7 +110,7 @@ package struct ComposeProject: Sendable {
 // MARK: - Loading
 
 private struct Loader {
-    let surroundings: ComposeProject.Surroundings
+    let readerContext: ComposeProject.ReaderContext
     var variables: [String: String]
     var missing: [String: FileNote] = [:]
     var includedVariables: [String: [String: String]] = [:]
@@ -121,19 +121,19 @@ private struct Loader {
     private var bases: [String: ComposeValue] = [:]
     private var inclusions = 0
 
-    init(_ surroundings: ComposeProject.Surroundings) {
-        self.surroundings = surroundings
-        variables = surroundings.variables
+    init(_ readerContext: ComposeProject.ReaderContext) {
+        self.readerContext = readerContext
+        variables = readerContext.variables
     }
 
-    mutating func trees(_ paths: [String], folder: String) throws(FileNote) -> [ComposeValue] {
+    mutating func trees(_ paths: [String], directory: String) throws(FileNote) -> [ComposeValue] {
         var trees: [ComposeValue] = []
-        for path in paths { trees += try documents(ComposeSource(path: path, folder: folder)) }
+        for path in paths { trees += try documents(ComposeSource(path: path, directory: directory)) }
         return trees
     }
 
     private mutating func documents(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
-        let key = "\(source.path) \(source.folder)"
+        let key = "\(source.path) \(source.directory)"
         if let trees = known[key] { return trees }
         guard known.count < Limits.composeFilesMaximum else {
             throw FileNote(
@@ -142,7 +142,7 @@ private struct Loader {
                     "the project has more than \(Limits.composeFilesMaximum) files",
                     fix: "look for files that include each other, or put some together"), file: source.path)
         }
-        let trees = try surroundings.tree(source)
+        let trees = try readerContext.tree(source)
         for tree in trees {
             guard case .mapping = tree.content else {
                 throw tree.note("the file holds \(tree.spelling)", fix: "begin with \"services:\"")
@@ -152,16 +152,16 @@ private struct Loader {
         return trees
     }
 
-    /// As compose finds it: given, of the variables, of the last file that names one, of the folder.
-    func name(in trees: [ComposeValue], folder: String) throws(FileNote) -> String {
-        if let name = surroundings.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty { return name }
+    /// As compose finds it: given, of the variables, of the last file that names one, of the directory.
+    func name(in trees: [ComposeValue], directory: String) throws(FileNote) -> String {
+        if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty { return name }
         for tree in trees.reversed() {
             guard let value = tree["name"], let text = value.text, !text.isEmpty else { continue }
             let interpolation = Interpolation(value: { variables[$0] }, missed: { _ in })
             let name = try value.checked { () throws(ConfigurationError) in try interpolation.expand(text) }
             if !name.isEmpty { return name }
         }
-        return folder.split(separator: "/").last.map(String.init) ?? "default"
+        return directory.split(separator: "/").last.map(String.init) ?? "default"
     }
 
     /// - Parameter including: files that lead here, to find a circle.
@@ -246,10 +246,10 @@ private struct Loader {
     /// A file that `extends` names, with all its documents.
     private mutating func base(at path: String, _ file: ComposeValue) throws(FileNote) -> ComposeValue {
         if let tree = bases[path] { return tree }
-        let folder = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
+        let directory = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
         let trees: [ComposeValue]
         do throws(FileNote) {
-            trees = try documents(ComposeSource(path: path, folder: folder.isEmpty ? "/" : folder))
+            trees = try documents(ComposeSource(path: path, directory: directory.isEmpty ? "/" : directory))
         } catch {
             throw error.file == path ? error : file.note(error.error)
         }
@@ -270,7 +270,7 @@ private struct Loader {
         var other = tree
         var path = tree.source.path
         if let file = order["file"] {
-            path = file.source.whole(try file.string("file"), home: surroundings.home)
+            path = file.source.whole(try file.string("file"), home: readerContext.home)
             if path != tree.source.path { other = try self.base(at: path, file) }
         }
         let step = "\(path) \(base)"
@@ -299,16 +299,16 @@ private struct Loader {
         var whole = value.with(.mapping([]))
         for item in value.items {
             let paths = try (item["path"] ?? item).strings("include")
-            let files = paths.map { item.source.whole($0, home: surroundings.home) }
+            let files = paths.map { item.source.whole($0, home: readerContext.home) }
             guard let first = files.first else {
                 throw item.note("include names no file", fix: "add path: FILE")
             }
             if let again = files.first(where: including.contains) {
                 throw item.note("\(again) includes itself", fix: "take one of its includes out")
             }
-            var folder = String(first[..<(first.lastIndex(of: "/") ?? first.startIndex)])
+            var directory = String(first[..<(first.lastIndex(of: "/") ?? first.startIndex)])
             if let given = item["project_directory"] {
-                folder = item.source.whole(try given.string("project_directory"), home: surroundings.home)
+                directory = item.source.whole(try given.string("project_directory"), home: readerContext.home)
             }
             inclusions += 1
             guard inclusions <= Limits.composeInclusionsMaximum else {
@@ -319,25 +319,26 @@ private struct Loader {
             let outer = (variables, bases)
             defer { (variables, bases) = outer }
             bases = [:]
-            try readVariables(of: item, folder: folder)
+            try readVariables(of: item, directory: directory)
             for file in files { includedVariables[file] = variables }
-            let part = try joined(try trees(files, folder: folder), including: including)
+            let part = try joined(try trees(files, directory: directory), including: including)
             whole = try ComposeMerge.including(part, in: whole)
         }
         return whole
     }
 
     /// An included project's own `.env`, behind the variables that there are.
-    private mutating func readVariables(of item: ComposeValue, folder: String) throws(FileNote) {
-        var files = [folder + "/.env"]
+    private mutating func readVariables(of item: ComposeValue, directory: String) throws(FileNote) {
+        var files = [directory + "/.env"]
         if let given = item["env_file"] {
             let names = try given.strings("env_file")
-            files = names.map { (name: String) -> String in item.source.whole(name, home: surroundings.home) }
+            files = names.map { (name: String) -> String in item.source.whole(name, home: readerContext.home)
+            }
         }
         let known = variables
         var own: [String: String] = [:]
         for path in files {
-            guard let text = try surroundings.read(path) else {
+            guard let text = try readerContext.read(path) else {
                 if item["env_file"] == nil { continue }
                 throw item.note("the env_file \(path) can't be read", fix: "make it, or correct its name")
             }

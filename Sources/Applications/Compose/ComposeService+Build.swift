@@ -1,4 +1,4 @@
-// `build:`, in the terms of buildah. All paths become whole ones, since buildah sees others from its caller's folder.
+// `build:`, in the terms of buildah. All paths become whole ones, since buildah sees others from its caller's directory.
 
 import Primitives
 import Workloads
@@ -8,7 +8,7 @@ extension ComposeService {
         let given = value.entries.isEmpty && value.text != nil ? value : value["context"]
         if case .list = value.content { _ = try value.string("build") }
         let context = try given?.string("context") ?? "."
-        var build = ComposeBuild(context: place(context, from: (given ?? value).source))
+        var build = ComposeBuild(context: location(context, from: (given ?? value).source))
         build.line = value.line
         if configuration.image.name.isEmpty {
             configuration.image.name = ComposeBuild.imageName(of: configuration.workload)
@@ -16,7 +16,8 @@ extension ComposeService {
         if let file = try value["dockerfile"]?.string("dockerfile"), !file.isEmpty {
             build.dockerfile =
                 build.isLocal
-                ? ComposeSource(path: "", folder: build.context).whole(file, home: surroundings.home) : file
+                ? ComposeSource(path: "", directory: build.context).whole(file, home: readerContext.home)
+                : file
         }
         build.inline = try value["dockerfile_inline"]?.string("dockerfile_inline")
         build.target = try value["target"]?.string("target") ?? ""
@@ -31,8 +32,8 @@ extension ComposeService {
     }
 
     /// An address stays as it is.
-    private func place(_ text: String, from source: ComposeSource) -> String {
-        text.contains("://") || text.hasPrefix("git@") ? text : source.whole(text, home: surroundings.home)
+    private func location(_ text: String, from source: ComposeSource) -> String {
+        text.contains("://") || text.hasPrefix("git@") ? text : source.whole(text, home: readerContext.home)
     }
 
     private func buildOptions(_ value: ComposeValue) throws(FileNote) -> [String] {
@@ -47,7 +48,7 @@ extension ComposeService {
             }
         }
         for entry in try value["ssh"]?.pairs() ?? [] {
-            let path = entry.value.text.map { "=" + place($0, from: entry.value.source) }
+            let path = entry.value.text.map { "=" + location($0, from: entry.value.source) }
             options += ["--ssh", entry.key + (path ?? "")]
         }
         for text in try value["tags"]?.strings("tags") ?? [] { options += ["--tag", text] }
@@ -74,7 +75,7 @@ extension ComposeService {
                 build.images[entry.key] =
                     project.root["services"]?[service]?["image"]?.text ?? ComposeBuild.imageName(of: other)
             } else {
-                build.folders[entry.key] = place(text, from: entry.value.source)
+                build.directories[entry.key] = location(text, from: entry.value.source)
             }
         }
     }

@@ -8,13 +8,14 @@ extension ComposeService {
     static func isDockerSocket(_ path: String) -> Bool { dockerSockets.contains { path.hasSuffix("/" + $0) } }
 
     mutating func mountDockerSocket(at target: String, _ item: ComposeValue) throws(FileNote) {
-        let place = try item.checked { () throws(ConfigurationError) in
+        let location = try item.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.volumeTarget(target)
         }
-        configuration.image.volumes.removeAll { $0.target == place }
-        configuration.image.volumes.append(.dockerSocket(at: place))
+        configuration.image.volumes.removeAll { $0.target == location }
+        configuration.image.volumes.append(.dockerSocket(at: location))
         tell(
-            .otherwise("\(place) is mesh's Docker API, which shows this project alone and changes nothing"),
+            .otherwise(
+                "\(location) is mesh's Docker API, which shows this project alone and changes nothing"),
             at: item.line)
     }
 

@@ -1,4 +1,4 @@
-// What lies in a service's tree: volumes, folders in memory, secrets and configs; and how its image is built.
+// What lies in a service's tree: volumes, directories in memory, secrets and configs; and how its image is built.
 
 import Identity
 import Primitives
@@ -13,7 +13,7 @@ extension ComposeService {
 
     private static let engineSockets = ["containerd.sock", "crio.sock"]
 
-    /// Folders below /run that the launcher masks.
+    /// Directories below /run that the launcher masks.
     private static let hidden: Set<String> = [
         "dbus", "systemd", "user", "nscd", "docker", "containerd", "podman", "crio", "screen", "mesh",
     ]
@@ -54,7 +54,7 @@ extension ComposeService {
         let isPath = parts[0].hasPrefix("/") || parts[0].hasPrefix(".") || parts[0].hasPrefix("~")
         let source: Volume.Source =
             isPath
-            ? .path(item.source.whole(parts[0], home: surroundings.home)) : try named(parts[0], item)
+            ? .path(item.source.whole(parts[0], home: readerContext.home)) : try named(parts[0], item)
         try mount(
             source, at: parts[1], isReadOnly: isReadOnly,
             isMade: isPath && !ComposeService.isFile(parts[0], at: parts[1]), item)
@@ -68,11 +68,11 @@ extension ComposeService {
         let source = try item["source"]?.string("source")
         switch try item["type"]?.string("type") ?? "volume" {
         case "volume":
-            let place = try source.map { (name) throws(FileNote) in try named(name, item) }
-            try mount(place ?? .named(nameless(target)), at: target, isReadOnly: isReadOnly, item)
+            let location = try source.map { (name) throws(FileNote) in try named(name, item) }
+            try mount(location ?? .named(nameless(target)), at: target, isReadOnly: isReadOnly, item)
         case "bind":
             guard let source else { throw item.note("a bind has no source", fix: "add source: /DIR") }
-            let path = item.source.whole(source, home: surroundings.home)
+            let path = item.source.whole(source, home: readerContext.home)
             let isMade =
                 try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
                     source, at: target)
@@ -84,7 +84,7 @@ extension ComposeService {
         }
     }
 
-    /// Whether both ends of a bind have the name of a file. A folder in place of a missing one would only hide the mistake.
+    /// Whether both ends of a bind have the name of a file. A directory in place of a missing one would only hide the mistake.
     private static func isFile(_ source: String, at target: String) -> Bool {
         [source, target].allSatisfy { path in
             let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
@@ -127,7 +127,7 @@ extension ComposeService {
         let device = options?["device"]?.text ?? ""
         let words = (options?["o"]?.text ?? "").split(separator: ",")
         if words.contains("bind") || words.contains("rbind"), !device.isEmpty {
-            source = .path(value.source.whole(device, home: surroundings.home))
+            source = .path(value.source.whole(device, home: readerContext.home))
         } else if type == "tmpfs" {
             let size = words.first { $0.hasPrefix("size=") }.flatMap {
                 ConfigurationGrammar.bytes(String($0.dropFirst(5)))
@@ -168,17 +168,17 @@ extension ComposeService {
         if case .path(let path) = source, path.contains(":") || path.contains(",") {
             throw item.note("the path \(path) has a colon or a comma", fix: "give it another name")
         }
-        let place = try item.checked { () throws(ConfigurationError) in
+        let location = try item.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.volumeTarget(target)
         }
         if case .path(let path) = source {
             workload.hostPaths.append(
                 .init(path: path, isMade: isMade, file: item.source.path, line: item.line))
         }
-        configuration.image.volumes.removeAll { $0.target == place }
-        // A folder in memory would stay empty.
+        configuration.image.volumes.removeAll { $0.target == location }
+        // A directory in memory would stay empty.
         let isMemory = if case .memory = source { true } else { false }
-        configuration.image.volumes.append(Volume(source, at: place, isReadOnly: isReadOnly && !isMemory))
+        configuration.image.volumes.append(Volume(source, at: location, isReadOnly: isReadOnly && !isMemory))
     }
 
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
@@ -211,7 +211,7 @@ extension ComposeService {
             }
             workload.volumeSources.append(.init(workload: owner, isReadOnly: isReadOnly))
             var reader = ComposeService(
-                other, owner, names: names, project: project, surroundings: surroundings, host: host)
+                other, owner, names: names, project: project, readerContext: readerContext, host: host)
             if let volumes = other.value["volumes"] { try reader.readVolumes(volumes) }
             for var volume in reader.configuration.image.volumes
             where !configuration.image.volumes.contains(where: { $0.target == volume.target }) {
@@ -227,7 +227,7 @@ extension ComposeService {
     }
 
     /// `tmpfs: /run:size=64m`
-    mutating func readMemoryFolders(_ value: ComposeValue) throws(FileNote) {
+    mutating func readMemoryDirectories(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             let parts = try item.string("tmpfs").split(separator: ":", maxSplits: 1).map(String.init)
             guard let target = parts.first else { continue }
@@ -251,15 +251,15 @@ extension ComposeService {
     // MARK: Secrets and configs
 
     mutating func readSecrets(_ value: ComposeValue) throws(FileNote) {
-        try readGranted(value, "secrets", folder: "/run/secrets/")
+        try readGranted(value, "secrets", directory: "/run/secrets/")
     }
 
     mutating func readConfigs(_ value: ComposeValue) throws(FileNote) {
-        try readGranted(value, "configs", folder: "/")
+        try readGranted(value, "configs", directory: "/")
     }
 
     private mutating func readGranted(
-        _ value: ComposeValue, _ section: String, folder: String
+        _ value: ComposeValue, _ section: String, directory: String
     ) throws(FileNote) {
         for item in value.items {
             let name = try (item["source"] ?? item).string(section)
@@ -267,14 +267,14 @@ extension ComposeService {
                 throw item.note("\(name) isn't below \(section):", fix: "add \"\(name): {file: …}\" there")
             }
             let target = try item["target"]?.string("target") ?? name
-            let place = target.hasPrefix("/") ? target : folder + target
+            let location = target.hasPrefix("/") ? target : directory + target
             let content = try source(of: entry, isSecret: section == "secrets")
             if case .output(let command) = content {
                 tell(.otherwise("mesh apply takes \(name) from \(command.words[0])"), at: item.line)
             }
             let hasOwner = ["uid", "gid", "mode"].contains { item[$0] != nil }
             if case .copy(let file) = content, !hasOwner {
-                try mount(.path(file), at: place, isReadOnly: true, item)
+                try mount(.path(file), at: location, isReadOnly: true, item)
                 workload.grantedPaths.append(file)
                 continue
             }
@@ -283,12 +283,12 @@ extension ComposeService {
                 try ConfigurationGrammar.volumeName(
                     "\(section).\(name)" + (hasOwner ? ".\(configuration.workload.name)" : ""))
             }
-            var kept = ComposeWorkload.KeptFile(name: volume, content: content)
+            var kept = ComposeWorkload.ManagedFile(name: volume, content: content)
             if hasOwner {
                 kept.owner = [item["uid"]?.text ?? "0", item["gid"]?.text ?? "0"].joined(separator: ":")
                 kept.mode = try item["mode"].map(ComposeService.mode) ?? kept.mode
             }
-            try mount(.named(kept.name), at: place, isReadOnly: true, item)
+            try mount(.named(kept.name), at: location, isReadOnly: true, item)
             workload.files.append(kept)
         }
     }

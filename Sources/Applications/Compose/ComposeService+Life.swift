@@ -68,20 +68,20 @@ extension ComposeService {
         if let retries = try value["retries"]?.string("retries"), let count = UInt32(retries), count > 0 {
             check.retries = min(count, Limits.healthRetriesMaximum)
         }
-        let spans: [(String, WritableKeyPath<HealthCheck, MonotonicTime.Span>)] = [
+        let durations: [(String, WritableKeyPath<HealthCheck, MonotonicTime.Duration>)] = [
             ("interval", \.interval), ("timeout", \.timeout), ("start_period", \.startPeriod),
             ("start_interval", \.startInterval),
         ]
-        for (key, place) in spans {
-            guard let span = try self.span(value[key], key) else { continue }
+        for (key, location) in durations {
+            guard let duration = try self.duration(value[key], key) else { continue }
             // Nothing is docker's word for the usual.
-            if span.milliseconds > 0 || key == "start_period" { check[keyPath: place] = span }
+            if duration.milliseconds > 0 || key == "start_period" { check[keyPath: location] = duration }
         }
         if let contradiction = check.contradiction { throw value.note(contradiction) }
         configuration.health = check
     }
 
-    private func span(_ value: ComposeValue?, _ key: String) throws(FileNote) -> MonotonicTime.Span? {
+    private func duration(_ value: ComposeValue?, _ key: String) throws(FileNote) -> MonotonicTime.Duration? {
         guard let value, !value.isNull else { return nil }
         let text = try value.string(key)
         return try value.checked { () throws(ConfigurationError) in try ConfigurationGrammar.duration(text) }
@@ -110,7 +110,7 @@ extension ComposeService {
     }
 
     mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
-        workload.patience = try span(value, "stop_grace_period")
+        workload.stopTimeout = try duration(value, "stop_grace_period")
     }
 
     mutating func readLogging(_ value: ComposeValue) throws(FileNote) {
@@ -129,7 +129,7 @@ extension ComposeService {
 
     mutating func readCount(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("scale")
-        configuration.place.count = try value.checked { () throws(ConfigurationError) in
+        configuration.placement.count = try value.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.instances(text)
         }
     }
@@ -138,7 +138,7 @@ extension ComposeService {
         if let replicas = value["replicas"] { try readCount(replicas) }
         switch try value["mode"]?.string("mode") ?? "replicated" {
         case "replicated": break
-        case "global": configuration.place.count = .eachHost
+        case "global": configuration.placement.count = .eachHost
         case "replicated-job", "global-job": configuration.restart = .onFailure
         case let mode:
             throw value.note("the mode \(mode) isn't known", fix: "write replicated or global")
@@ -154,7 +154,7 @@ extension ComposeService {
         } else if value["restart_policy"] != nil {
             configuration.restart = .always
         }
-        configuration.place.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
+        configuration.placement.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
         if let limits = value["resources"]?["limits"] { try readDeployedLimits(limits) }
         let reserved = value["resources"]?["reservations"]
         if let devices = reserved?["devices"] { try readDeviceRequests(devices) }
@@ -170,11 +170,11 @@ extension ComposeService {
     }
 
     private mutating func reserve(_ text: String, _ value: ComposeValue) throws(FileNote) {
-        var reserve = configuration.place.reserve
+        var reserve = configuration.placement.reserve
         try value.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.reserve(text, into: &reserve)
         }
-        configuration.place.reserve = reserve
+        configuration.placement.reserve = reserve
     }
 
     /// `node.labels.disk == ssd`
@@ -188,7 +188,7 @@ extension ComposeService {
         let condition = try value.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.condition(label + text.dropFirst(subject.count))
         }
-        configuration.place.conditions.append(condition)
+        configuration.placement.conditions.append(condition)
     }
 
     // MARK: Rights

@@ -26,10 +26,10 @@ extension ComposeService {
         configuration.calls = neighbours.map(\.call)
         configuration.accepts = neighbours.map(\.accept)
         if names.hasWayOut(entry.key) {
-            for place in ["public", "lan"] {
+            for location in ["public", "lan"] {
                 configuration.egress.append(
                     try value.checked { () throws(ConfigurationError) in
-                        try WorkloadConfiguration.Egress(parsing: place)
+                        try WorkloadConfiguration.Egress(parsing: location)
                     })
             }
         }

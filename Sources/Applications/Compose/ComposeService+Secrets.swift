@@ -4,19 +4,21 @@
 package struct SecretCommand: Hashable, Sendable {
     package let words: [String]
     /// In which it runs.
-    package let folder: String
+    package let directory: String
     /// The secret or the file, for messages.
     package let subject: String
 
-    package init(_ words: [String], in folder: String, for subject: String) {
-        (self.words, self.folder, self.subject) = (words, folder, subject)
+    package init(_ words: [String], in directory: String, for subject: String) {
+        self.words = words
+        self.directory = directory
+        self.subject = subject
     }
 }
 
 extension ComposeService {
     /// - Parameter isSecret: a config's file is never decrypted.
     func source(of entry: ComposeValue.Entry, isSecret: Bool) throws(FileNote)
-        -> ComposeWorkload.KeptFile.Content
+        -> ComposeWorkload.ManagedFile.Content
     {
         let own = entry.value["x-mesh"]
         if let own,
@@ -28,11 +30,11 @@ extension ComposeService {
         }
         if let command = own?["command"] {
             let words = try ComposeService.secretWords(command)
-            return .output(SecretCommand(words, in: command.source.folder, for: entry.key))
+            return .output(SecretCommand(words, in: command.source.directory, for: entry.key))
         }
         guard let file = entry.value["file"] else { return .text(try content(of: entry)) }
-        let path = file.source.whole(try file.string("file"), home: surroundings.home)
-        guard try own?["decrypt"]?.flag("decrypt") ?? isSecret, let command = surroundings.decryption(path)
+        let path = file.source.whole(try file.string("file"), home: readerContext.home)
+        guard try own?["decrypt"]?.flag("decrypt") ?? isSecret, let command = readerContext.decryption(path)
         else { return .copy(path) }
         return .output(command)
     }

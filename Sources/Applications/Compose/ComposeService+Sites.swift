@@ -32,14 +32,15 @@ extension ComposeService {
     /// Gives sites without a port the exposed one.
     mutating func completeSites() {
         guard exposedPorts.count == 1 else { return }
-        for index in configuration.place.sites.indices where configuration.place.sites[index].port == nil {
-            configuration.place.sites[index].port = UInt16(exposedPorts[0])
+        for index in configuration.placement.sites.indices
+        where configuration.placement.sites[index].port == nil {
+            configuration.placement.sites[index].port = UInt16(exposedPorts[0])
         }
     }
 
     /// Nil where it has a site, or wants none.
     var siteOffer: FileNote? {
-        guard configuration.place.sites.isEmpty else { return nil }
+        guard configuration.placement.sites.isEmpty else { return nil }
         let variables = (try? value["environment"]?.pairs()) ?? []
         func variable(_ name: String) -> String? { variables.last { $0.key == name }?.value.text }
         var all = routes

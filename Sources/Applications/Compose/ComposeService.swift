@@ -11,7 +11,7 @@ package struct ComposeService {
     let entry: ComposeValue.Entry
     let names: ComposeNames
     let project: ComposeProject
-    let surroundings: ComposeProject.Surroundings
+    let readerContext: ComposeProject.ReaderContext
     let host: ComposeHost
     package var workload: ComposeWorkload
     private(set) var findings: [ComposeFinding] = []
@@ -20,16 +20,16 @@ package struct ComposeService {
     /// See `TraefikLabels.openMiddlewares`.
     var openMiddlewares: Set<String> = []
     /// Where the key stands that is being read.
-    private var place = (line: 1, key: "", file: "")
+    private var location = (line: 1, key: "", file: "")
 
     init(
         _ entry: ComposeValue.Entry, _ name: WorkloadName, names: ComposeNames, project: ComposeProject,
-        surroundings: ComposeProject.Surroundings, host: ComposeHost
+        readerContext: ComposeProject.ReaderContext, host: ComposeHost
     ) {
         self.entry = entry
         self.names = names
         self.project = project
-        self.surroundings = surroundings
+        self.readerContext = readerContext
         self.host = host
         workload = ComposeWorkload(entry, name)
     }
@@ -64,7 +64,7 @@ package struct ComposeService {
             attempt(own) { (service) throws(FileNote) in try service.readOwn(own.value) }
         }
         if !findings.contains(where: \.isRefusal) {
-            place = (entry.line, "services.\(entry.key)", value.source.path)
+            location = (entry.line, "services.\(entry.key)", value.source.path)
             for contradiction in configuration.contradictions() {
                 tell(.refused(contradiction.error.what, fix: contradiction.error.fix))
             }
@@ -76,7 +76,7 @@ package struct ComposeService {
         _ entry: ComposeValue.Entry, _ body: (inout ComposeService) throws(FileNote) -> Void
     ) {
         let path = "services.\(self.entry.key)"
-        place = (
+        location = (
             entry.line,
             entry.key == self.entry.key && entry.line == self.entry.line ? path : "\(path).\(entry.key)",
             entry.value.source.path
@@ -84,7 +84,7 @@ package struct ComposeService {
         do throws(FileNote) { try body(&self) } catch {
             findings.append(
                 ComposeFinding(
-                    file: error.file ?? place.file, line: error.line, key: place.key,
+                    file: error.file ?? location.file, line: error.line, key: location.key,
                     fate: .refused(error.error.what, fix: error.error.fix)))
         }
     }
@@ -94,11 +94,11 @@ package struct ComposeService {
     /// - Parameter line: where that isn't the key's.
     mutating func tell(_ fate: ComposeKey.Fate, at line: Int? = nil) {
         findings.append(
-            ComposeFinding(file: place.file, line: line ?? place.line, key: place.key, fate: fate))
+            ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
     }
 
     mutating func refuseTrue(_ value: ComposeValue, _ fate: ComposeKey.Fate) throws(FileNote) {
-        if try value.flag(place.key) { tell(fate) }
+        if try value.flag(location.key) { tell(fate) }
     }
 
     // MARK: What runs
@@ -209,8 +209,8 @@ package struct ComposeService {
         var missing: [FileNote] = []
         for item in ComposeMerge.unique(value["env_file"]?.items ?? [], "env_file") {
             let name = try (item["path"] ?? item).string("env_file")
-            let path = item.source.whole(name, home: surroundings.home)
-            guard let text = try surroundings.read(path) else {
+            let path = item.source.whole(name, home: readerContext.home)
+            guard let text = try readerContext.read(path) else {
                 if try item["required"]?.flag("required") == false { continue }
                 throw item.note(
                     "the env_file \(path) can't be read", fix: "make it, or write required: false")
@@ -234,8 +234,8 @@ package struct ComposeService {
         return variables
     }
 
-    mutating func readFolder(_ value: ComposeValue) throws(FileNote) {
-        configuration.image.folder = try value.string("working_dir")
+    mutating func readDirectory(_ value: ComposeValue) throws(FileNote) {
+        configuration.image.directory = try value.string("working_dir")
     }
 
     mutating func readUser(_ value: ComposeValue) throws(FileNote) {
@@ -264,7 +264,7 @@ package struct ComposeService {
             guard let key = known.first(where: { $0.name == entry.key }), key.form != .command,
                 key.form != .health || key.name == "ready"
             else {
-                let near = NearWord.nearest(to: entry.key, among: known.map(\.name) + ["state"])
+                let near = SpellingSuggestion.nearest(to: entry.key, among: known.map(\.name) + ["state"])
                 throw entry.value.note(
                     "x-mesh has no key \(entry.key)",
                     fix: near.map { "did you mean \($0)?" } ?? "use those of docs/CONFIGURATION.md")
@@ -318,7 +318,8 @@ package struct ComposeService {
         workload.build = nil
         workload.hostPaths = []
         workload.files = []
-        (workload.grantedPaths, workload.volumeSources) = ([], [])
+        workload.grantedPaths = []
+        workload.volumeSources = []
         tell(
             .otherwise(
                 "no image is run: mesh's own state answers, which every instance of \(entry.key) shares"))

@@ -27,7 +27,7 @@ extension ComposeKey {
             .keys([ComposeKey("path"), ComposeKey("format"), ComposeKey("required")]),
             read: { (service, value) throws(FileNote) in try service.readVariablesFiles(value) }),
         ComposeKey(
-            "working_dir", read: { (service, value) throws(FileNote) in try service.readFolder(value) }),
+            "working_dir", read: { (service, value) throws(FileNote) in try service.readDirectory(value) }),
         ComposeKey("user", read: { (service, value) throws(FileNote) in try service.readUser(value) }),
         ComposeKey(
             "hostname", read: { (service, value) throws(FileNote) in try service.readHostName(value) }),
@@ -112,7 +112,7 @@ extension ComposeKey {
             "also volumes without a name, and those that the other's image declares",
             read: { (service, value) throws(FileNote) in try service.readVolumesFrom(value) }),
         ComposeKey(
-            "tmpfs", read: { (service, value) throws(FileNote) in try service.readMemoryFolders(value) }),
+            "tmpfs", read: { (service, value) throws(FileNote) in try service.readMemoryDirectories(value) }),
         ComposeKey(
             "shm_size", read: { (service, value) throws(FileNote) in try service.readSharedMemory(value) }),
         ComposeKey(

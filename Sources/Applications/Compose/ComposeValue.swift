@@ -8,18 +8,18 @@ package final class ComposeSource: Sendable {
     /// As messages name it.
     package let path: String
     /// From which the paths in it are seen.
-    package let folder: String
+    package let directory: String
 
-    package init(path: String, folder: String) {
+    package init(path: String, directory: String) {
         self.path = path
-        self.folder = folder
+        self.directory = directory
     }
 
-    /// The path with the folder before it where it doesn't begin at the root, and without `.` and `..`.
+    /// The path with the directory before it where it doesn't begin at the root, and without `.` and `..`.
     func whole(_ path: String, home: String) -> String {
         let text =
             path == "~" || path.hasPrefix("~/")
-            ? home + path.dropFirst() : path.hasPrefix("/") ? path : "\(folder)/\(path)"
+            ? home + path.dropFirst() : path.hasPrefix("/") ? path : "\(directory)/\(path)"
         var parts: [Substring] = []
         for part in text.split(separator: "/") where part != "." {
             if part == ".." { _ = parts.popLast() } else { parts.append(part) }

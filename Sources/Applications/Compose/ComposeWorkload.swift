@@ -16,7 +16,7 @@ package struct ComposeWorkload: Sendable {
 
     /// A secret or config that mesh keeps as a volume of one file, since it is no file of the host's, or is to have
     /// another owner.
-    package struct KeptFile: Hashable, Sendable {
+    package struct ManagedFile: Hashable, Sendable {
         package enum Content: Hashable, Sendable {
             case text(String)
             /// What lies at this path.
@@ -33,10 +33,10 @@ package struct ComposeWorkload: Sendable {
         package var mode: UInt32 = 0o444
     }
 
-    /// A folder or file of the host's that is to be there.
+    /// A directory or file of the host's that is to be there.
     package struct HostPath: Hashable, Sendable {
         package let path: String
-        /// Docker's habit: a folder is made where nothing is.
+        /// Docker's habit: a directory is made where nothing is.
         package let isMade: Bool
         package let file: String
         package let line: Int
@@ -53,12 +53,15 @@ package struct ComposeWorkload: Sendable {
         package let owner: WorkloadName
         package let target: String
 
-        package init(owner: WorkloadName, target: String) { (self.owner, self.target) = (owner, target) }
+        package init(owner: WorkloadName, target: String) {
+            self.owner = owner
+            self.target = target
+        }
 
         /// As that of any volume that the file doesn't name.
         package var name: String {
-            let place = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
-            return owner.name + (place.hasPrefix("_") ? place : "_" + place)
+            let location = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
+            return owner.name + (location.hasPrefix("_") ? location : "_" + location)
         }
     }
 
@@ -68,11 +71,11 @@ package struct ComposeWorkload: Sendable {
     package let line: Int
     @Boxed package var configuration: WorkloadConfiguration
     /// How long it may take to end; nil where the file says nothing.
-    package var patience: MonotonicTime.Span?
+    package var stopTimeout: MonotonicTime.Duration?
     package var limits: [Preparation.Limit] = []
-    /// Folders and files of the host's that lie in its tree.
+    /// Directories and files of the host's that lie in its tree.
     package var hostPaths: [HostPath] = []
-    package var files: [KeptFile] = []
+    package var files: [ManagedFile] = []
     /// `NAME=value`; empty in a project without the Docker API.
     package var labels: [String] = []
     /// Secrets and configs that are files of the host's.
@@ -103,7 +106,7 @@ package struct ComposeWorkload: Sendable {
 
 /// `build:`, in the terms of `buildah build`.
 package struct ComposeBuild: Hashable, Sendable {
-    /// A folder, or the address of a repository.
+    /// A directory, or the address of a repository.
     package var context: String
     /// Options, each of one word, or of two that stand beside each other.
     package var options: [String] = []
@@ -115,10 +118,10 @@ package struct ComposeBuild: Hashable, Sendable {
     package var target = ""
     package var arguments: [String: String] = [:]
     /// Further contexts, by the names that the Dockerfile has for them.
-    package var folders: [String: String] = [:]
+    package var directories: [String: String] = [:]
     package var images: [String: String] = [:]
-    package var secrets: [String: ComposeWorkload.KeptFile.Content] = [:]
-    /// Base images are fetched anew.
+    package var secrets: [String: ComposeWorkload.ManagedFile.Content] = [:]
+    /// Base images are fetched again.
     package var pulls = false
     package var line = 1
 

@@ -13,7 +13,8 @@ package struct Dockerfile {
 
     /// - Parameter arguments: the build's own values for `ARG`.
     package init(_ bytes: [UInt8], arguments: [String: String]) {
-        var (instruction, first) = ([String](), 1)
+        var instruction = [String]()
+        var first = 1
         let body = bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? bytes.dropFirst(3) : bytes[...]
         for (index, piece) in body.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
             var line = String(decoding: piece.last == 13 ? piece.dropLast() : piece, as: UTF8.self)
@@ -24,9 +25,9 @@ package struct Dockerfile {
             if instruction.isEmpty, ["COPY", "ADD"].contains(word.uppercased()),
                 let flag = words.dropFirst().prefix(while: { $0.hasPrefix("--") }).first(where: {
                     $0 == "--link" || $0.hasPrefix("--link=")
-                }), let place = line.indices.first(where: { line[$0...].hasPrefix(flag) })
+                }), let location = line.indices.first(where: { line[$0...].hasPrefix(flag) })
             {
-                line = String(line[..<place] + line[place...].dropFirst(flag.count))
+                line = String(line[..<location] + line[location...].dropFirst(flag.count))
             }
             let goesOn = words[words.count - 1].hasSuffix("\\")
             if goesOn { words[words.count - 1].removeLast() }
@@ -47,8 +48,8 @@ package struct Dockerfile {
 
     private mutating func read(_ words: [String], at line: Int, _ arguments: [String: String]) {
         let rest = Array(words.dropFirst().drop { $0.hasPrefix("--") })
-        let verb = words.first?.uppercased() ?? ""
-        switch verb {
+        let subcommand = words.first?.uppercased() ?? ""
+        switch subcommand {
         case "ARG" where stages.isEmpty:
             for word in rest {
                 let name = String(word.prefix { $0 != "=" })
@@ -56,7 +57,8 @@ package struct Dockerfile {
                 variables[name] = arguments[name] ?? expanded(String(usual))
             }
         case "FROM" where !rest.isEmpty:
-            let (base, name) = (expanded(rest[0]), rest.count > 2 ? rest[2].lowercased() : "")
+            let base = expanded(rest[0])
+            let name = rest.count > 2 ? rest[2].lowercased() : ""
             let parent = stages.first { $0.name == base.lowercased() }
             if parent == nil, base != "scratch" { images.append((rest[0], base)) }
             stages.append((name, parent?.base ?? base, parent?.setsHealth ?? false))
@@ -65,7 +67,9 @@ package struct Dockerfile {
             if hereDocumentLine == nil, rest.contains(where: { $0.hasPrefix("<<") && !$0.hasPrefix("<<<") }) {
                 hereDocumentLine = line
             }
-            guard verb == "COPY", let flag = words.first(where: { $0.hasPrefix("--from=") }) else { return }
+            guard subcommand == "COPY", let flag = words.first(where: { $0.hasPrefix("--from=") }) else {
+                return
+            }
             let source = String(flag.dropFirst("--from=".count))
             if Int(source) == nil, !stages.contains(where: { $0.name == source.lowercased() }) {
                 images.append((source, expanded(source)))
@@ -76,14 +80,16 @@ package struct Dockerfile {
 
     /// `$NAME`, `${NAME}` and `${NAME:-usual}`. No image's name is as long as the limit.
     private func expanded(_ text: String) -> String {
-        var (done, rest) = ("", text[...])
+        var done = ""
+        var rest = text[...]
         while let sign = rest.firstIndex(of: "$"), done.utf8.count < 1_024 {
             done += rest[..<sign]
             rest = rest[sign...].dropFirst()
             let isBraced = rest.hasPrefix("{")
             let inner = isBraced ? rest.dropFirst().prefix { $0 != "}" } : rest
             let name = inner.prefix { $0.isLetter || $0.isNumber || $0 == "_" }
-            let (value, tail) = (variables[String(name)] ?? "", inner.dropFirst(name.count))
+            let value = variables[String(name)] ?? ""
+            let tail = inner.dropFirst(name.count)
             done += isBraced && value.isEmpty && tail.hasPrefix(":-") ? String(tail.dropFirst(2)) : value
             rest = rest.dropFirst(isBraced ? inner.count + 2 : name.count)
         }

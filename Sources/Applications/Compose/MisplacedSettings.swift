@@ -41,14 +41,15 @@ struct MisplacedSettings {
         guard key.hasPrefix("x-") else { return false }
         if key.hasPrefix(name + ".") || key.hasPrefix(name + ":") { return true }
         guard !entry.value.items.isEmpty else { return false }
-        let distance = NearWord.distance(key, name)
+        let distance = SpellingSuggestion.distance(key, name)
         let words = entry.value.items.flatMap { $0.entries.map(\.key) + [$0.text ?? ""] }
         let hasOwnKey = words.contains { ownKeys.contains(String($0.prefix { $0 != ":" })) }
         return distance <= 1 || hasOwnKey && (distance == 2 || key.hasPrefix(name))
     }
 
     private mutating func judge(_ entry: ComposeValue.Entry, below path: [String]) {
-        let (name, entries) = (MisplacedSettings.name, entry.value.entries)
+        let name = MisplacedSettings.name
+        let entries = entry.value.entries
         let isRead = path.count == 2 && ["services", "secrets", "configs"].contains(path[0])
         let fate: ComposeKey.Fate
         if isRead, entry.key == name {

@@ -7,7 +7,7 @@ struct IngressSites {
     /// Annotations with this prefix are keys of `site:`.
     private static let prefix = "mesh/site-"
     private static let networks = ["whitelist-source-range", "allowlist-source-range"]
-    /// Parts of the annotations by which other controllers keep strangers out.
+    /// Parts of the annotations by which other controllers keep outside clients out.
     private static let guards = [
         "auth", "middlewares", "snippet", "plugins", "password", "denylist", "deny-list", "blacklist",
         "blocklist",
@@ -20,7 +20,8 @@ struct IngressSites {
     private let objects: ManifestObjects
 
     init(_ routes: [ManifestNames.Route], _ objects: ManifestObjects) {
-        (self.routes, self.objects) = (routes, objects)
+        self.routes = routes
+        self.objects = objects
         for ingress in objects.all(.ingress) {
             for rule in ingress.spec?["rules"]?.items ?? [] {
                 for path in rule["http"]?["paths"]?.items ?? [] {

@@ -57,27 +57,27 @@ extension ManifestField {
         _ entry: ComposeValue.Entry, among fields: [ManifestField], of whole: [ManifestField]
     ) -> ComposeKey.Fate {
         let what = "no manifest has the field \(entry.key) here"
-        if let near = NearWord.nearest(to: entry.key, among: fields.map(\.name)) {
+        if let near = SpellingSuggestion.nearest(to: entry.key, among: fields.map(\.name)) {
             return .refused(what, fix: "did you mean \(near)?")
         }
-        if let place = place(of: entry.key, in: whole) {
-            return .refused(what, fix: "it belongs in \(place): check its indentation")
+        if let location = place(of: entry.key, in: whole) {
+            return .refused(what, fix: "it belongs in \(location): check its indentation")
         }
         return .refused(what, fix: "take it out, or correct apiVersion if another version has it")
     }
 
     /// `spec.template.spec`, for `containers`; nil where no field is called so, or several are.
     private static func place(of name: String, in fields: [ManifestField]) -> String? {
-        var places: [String] = []
+        var locations: [String] = []
         func search(_ fields: [ManifestField], _ path: String) {
             for field in fields {
-                if field.name == name, !path.isEmpty { places.append(path) }
+                if field.name == name, !path.isEmpty { locations.append(path) }
                 search(field.content.below, path.isEmpty ? field.name : "\(path).\(field.name)")
             }
         }
         search(fields, "")
-        guard let least = places.map(\.count).min() else { return nil }
-        return places.first { $0.count == least }
+        guard let least = locations.map(\.count).min() else { return nil }
+        return locations.first { $0.count == least }
     }
 }
 

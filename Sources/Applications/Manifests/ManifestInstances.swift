@@ -11,7 +11,8 @@ struct ManifestInstances {
 
     init(_ workloads: inout [ComposeWorkload], _ callees: [ManifestNames.Callee], _ objects: ManifestObjects)
     {
-        (self.objects, self.callees) = (objects, callees)
+        self.objects = objects
+        self.callees = callees
         for object in objects.all(.horizontalPodAutoscaler) {
             attempt(object) { (own) throws(FileNote) in try own.scale(&workloads, by: object) }
         }
@@ -47,7 +48,8 @@ struct ManifestInstances {
         _ workloads: inout [ComposeWorkload], by object: ManifestObject
     ) throws(FileNote) {
         let reference = object.spec?["scaleTargetRef"]
-        let (kind, name) = (reference?["kind"]?.text ?? "", reference?["name"]?.text ?? "")
+        let kind = reference?["kind"]?.text ?? ""
+        let name = reference?["name"]?.text ?? ""
         let target = callees.first {
             $0.object.kind.rawValue == kind && $0.object.name == name
                 && $0.object.namespace == object.namespace
@@ -78,8 +80,8 @@ struct ManifestInstances {
         }
         try readBehavior(object, &range)
         try readMetrics(object, &range)
-        var place = workloads[index].configuration.place
-        guard place.count != .number(0) else {
+        var placement = workloads[index].configuration.placement
+        guard placement.count != .number(0) else {
             return tell(
                 object, "scaleTargetRef", reference, "\(kind) \(name) is to have no instances, and gets none")
         }
@@ -88,14 +90,15 @@ struct ManifestInstances {
                 object, "metrics", object.spec?["metrics"],
                 "nothing else is measured here, and so the number of instances stays as it is written")
         }
-        (place.count, place.range) = (.number(range.least), range)
-        if place.contradiction != nil {
+        placement.count = .number(range.least)
+        placement.range = range
+        if placement.contradiction != nil {
             return tell(
                 object, "metrics", object.spec?["metrics"],
                 "the number of instances stays as it is written, since no container of \(kind) \(name) has resources.requests"
             )
         }
-        workloads[index].configuration.place = place
+        workloads[index].configuration.placement = placement
         if let replicas = target.object.spec?["replicas"] {
             tell(target.object, "replicas", replicas, "\(object.title) says how many there are")
         }
@@ -160,20 +163,20 @@ struct ManifestInstances {
     private mutating func readBehavior(_ object: ManifestObject, _ range: inout InstanceRange)
         throws(FileNote)
     {
-        func patience(
-            _ key: String, _ usual: MonotonicTime.Span?
-        ) throws(FileNote) -> MonotonicTime.Span? {
+        func timeout(
+            _ key: String, _ usual: MonotonicTime.Duration?
+        ) throws(FileNote) -> MonotonicTime.Duration? {
             let rules = object.spec?["behavior"]?[key]
             if rules?["selectPolicy"]?.text == "Disabled" { return nil }
             guard let window = rules?["stabilizationWindowSeconds"] else { return usual }
             let seconds = try window.integer("stabilizationWindowSeconds")
-            guard seconds <= Int(Limits.scaleSpanMaximum.milliseconds / 1_000) else {
+            guard seconds <= Int(Limits.scaleDurationMaximum.milliseconds / 1_000) else {
                 throw window.note("\(seconds) s is too long to wait", fix: "write 3600 at most")
             }
             return .seconds(UInt64(seconds))
         }
-        range.upAfter = try patience("scaleUp", range.upAfter)
-        range.downAfter = try patience("scaleDown", range.downAfter)
+        range.upAfter = try timeout("scaleUp", range.upAfter)
+        range.downAfter = try timeout("scaleDown", range.downAfter)
     }
 
     // MARK: Staying ready
@@ -193,7 +196,8 @@ struct ManifestInstances {
                 object, "selector", wanted,
                 "it does nothing, since no workload of these files has \(selector.wording)")
         }
-        let (least, missing) = (object.spec?["minAvailable"], object.spec?["maxUnavailable"])
+        let least = object.spec?["minAvailable"]
+        let missing = object.spec?["maxUnavailable"]
         if let least, missing != nil {
             throw least.note("minAvailable and maxUnavailable are both set", fix: "keep one of them")
         }
@@ -206,15 +210,15 @@ struct ManifestInstances {
         budget.isMissing = least == nil
         if names.count > 1 { budget.group = object.name }
         for index in workloads.indices where names.contains(workloads[index].configuration.workload) {
-            let place = workloads[index].configuration.place
-            if place.count == .eachHost || workloads[index].configuration.schedule.isSet { continue }
-            guard place.budget == nil else {
+            let placement = workloads[index].configuration.placement
+            if placement.count == .eachHost || workloads[index].configuration.schedule.isSet { continue }
+            guard placement.budget == nil else {
                 tell(
                     object, "selector", wanted,
                     "\(workloads[index].configuration.workload) keeps to the first budget that selects it")
                 continue
             }
-            workloads[index].configuration.place.budget = budget
+            workloads[index].configuration.placement.budget = budget
         }
     }
 }

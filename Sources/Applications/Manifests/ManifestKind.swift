@@ -96,7 +96,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         default: break
         }
         let known = allCases.map(\.rawValue)
-        if isOwn, let near = NearWord.nearest(to: kind, among: known) {
+        if isOwn, let near = SpellingSuggestion.nearest(to: kind, among: known) {
             return .refused("there is no kind \(kind)", fix: "did you mean \(near)?")
         }
         return .refused(

@@ -162,7 +162,7 @@ struct ManifestNames {
         let names = member.ports.map(\.name).filter { !$0.isEmpty }
         throw value.note(
             "\(member.name) has no port \(text)",
-            fix: NearWord.nearest(to: text, among: names).map { "did you mean \($0)?" }
+            fix: SpellingSuggestion.nearest(to: text, among: names).map { "did you mean \($0)?" }
                 ?? "add {name: \(text), containerPort: …} to its container")
     }
 
@@ -230,9 +230,11 @@ struct ManifestNames {
                 continue
             }
             let label = "_\(name)._\((port["protocol"]?.text ?? "TCP").lowercased())."
-            let places = [label + whole] + (service.namespace == namespace ? [label + service.name] : [])
-            for place in places {
-                names += hosts.map { KnownName(place.lowercased(), .service($0.lowercased(), port: number)) }
+            let locations = [label + whole] + (service.namespace == namespace ? [label + service.name] : [])
+            for location in locations {
+                names += hosts.map {
+                    KnownName(location.lowercased(), .service($0.lowercased(), port: number))
+                }
             }
         }
         return names

@@ -216,7 +216,7 @@ package struct ManifestPlan {
                 isAny || serves.contains($0.key)
             }
             workloads[index].configuration.publish += published[name] ?? []
-            workloads[index].configuration.place.sites = ingress.sites[name] ?? []
+            workloads[index].configuration.placement.sites = ingress.sites[name] ?? []
             if services.findsUnready(name) { workloads[index].configuration.findUnready() }
             for relay in services.relays { relay.connect(&workloads[index].configuration) }
         }

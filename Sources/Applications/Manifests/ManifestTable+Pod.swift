@@ -263,7 +263,7 @@ extension ManifestField {
             },
             ManifestField("args") { (pod, value) throws(FileNote) in try pod.readArguments(value) },
             ManifestField("workingDir") { (pod, value) throws(FileNote) in
-                pod.configuration.image.folder = try value.string("workingDir")
+                pod.configuration.image.directory = try value.string("workingDir")
             },
             ManifestField(
                 "volumeMounts", .asWritten, "",

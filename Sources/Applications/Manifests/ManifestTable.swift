@@ -156,8 +156,9 @@ extension ManifestField {
                 "startingDeadlineSeconds", .asWritten,
                 "a time that passed while the host was off is made up for"
             ) { (pod, value) throws(FileNote) in
-                let span = MonotonicTime.Span.seconds(UInt64(try value.integer("startingDeadlineSeconds")))
-                pod.configuration.schedule.lateness = min(span, Limits.healthSpanMaximum)
+                let duration = MonotonicTime.Duration.seconds(
+                    UInt64(try value.integer("startingDeadlineSeconds")))
+                pod.configuration.schedule.lateness = min(duration, Limits.healthDurationMaximum)
             },
             ManifestField("concurrencyPolicy") { (pod, value) throws(FileNote) in try pod.readOverlap(value)
             },

@@ -80,7 +80,8 @@ package enum ManifestText {
             count += 1
             guard count == 4 else { continue }
             bytes += [UInt8(held >> 16 & 0xFF), UInt8(held >> 8 & 0xFF), UInt8(held & 0xFF)]
-            (held, count) = (0, 0)
+            held = 0
+            count = 0
         }
         switch count {
         case 0: break

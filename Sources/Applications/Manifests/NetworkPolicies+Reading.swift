@@ -41,7 +41,8 @@ extension NetworkPolicies {
             }
             return .addresses(networks)
         }
-        let (namespaces, pods) = (value["namespaceSelector"], value["podSelector"])
+        let namespaces = value["namespaceSelector"]
+        let pods = value["podSelector"]
         guard namespaces != nil || pods != nil else {
             throw value.note("a peer names nobody", fix: "write podSelector, namespaceSelector or ipBlock")
         }
@@ -50,8 +51,10 @@ extension NetworkPolicies {
             pods: try pods.map { (value) throws(FileNote) in try LabelSelector(value) })
     }
 
-    private static func network(_ value: ComposeValue?, _ place: ComposeValue) throws(FileNote) -> IPNetwork {
-        guard let value else { throw place.note("an ipBlock has no cidr", fix: "add cidr: 192.0.2.0/24") }
+    private static func network(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote)
+        -> IPNetwork
+    {
+        guard let value else { throw location.note("an ipBlock has no cidr", fix: "add cidr: 192.0.2.0/24") }
         let text = try value.string("cidr")
         return try value.checked { () throws(ConfigurationError) in try IPNetwork(parsing: text) }
     }

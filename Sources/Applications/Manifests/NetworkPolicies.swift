@@ -192,12 +192,12 @@ struct NetworkPolicies {
     }
 
     /// Lines of `egress`. What no program may reach by a network is left out, as it can't be named.
-    private static func ways(_ places: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration.Egress] {
+    private static func ways(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration.Egress] {
         let ranges = ports.isEmpty ? [nil] : ports.filter { $0.name == nil }.map(\.range)
-        return places.flatMap { place in
+        return locations.flatMap { location in
             ranges.compactMap { range in
                 try? WorkloadConfiguration.Egress(
-                    parsing: range.map { "\(place):\($0.spelledPorts)" } ?? place)
+                    parsing: range.map { "\(location):\($0.spelledPorts)" } ?? location)
             }
         }
     }

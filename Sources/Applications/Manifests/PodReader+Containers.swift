@@ -11,7 +11,7 @@ extension PodReader {
             throw value.note("the Pod has no containers", fix: "add containers: [{name: …, image: …}]")
         }
         guard containers.count > 1 || !firstPrograms.isEmpty else {
-            return read(containers[0], by: ManifestField.container, at: place.key)
+            return read(containers[0], by: ManifestField.container, at: location.key)
         }
         for item in containers {
             var program = try program(item)
@@ -49,20 +49,24 @@ extension PodReader {
             try ConfigurationGrammar.programName(ProgramName.label(given))
         }
         var reader = self
-        (reader.findings, reader.probes, reader.resources) = ([], Probes(), nil)
+        reader.findings = []
+        reader.probes = Probes()
+        reader.resources = nil
         reader.configuration.image = ImageSettings()
         reader.configuration.command = []
-        reader.configuration.place.reserve = PlaceSettings.Reserve()
+        reader.configuration.placement.reserve = PlacementSettings.Reserve()
         reader.configuration.limits = ResourceLimits()
-        reader.read(item, by: ManifestField.container, at: "\(place.key).\(given)")
+        reader.read(item, by: ManifestField.container, at: "\(location.key).\(given)")
         reader.probes.expand(reader.variables)
         reader.finishContainer()
         takeOver(reader)
         var program = WorkloadProgram(name: name, command: reader.configuration.command)
-        (program.image, program.user) = (reader.configuration.image, reader.configuration.user)
+        program.image = reader.configuration.image
+        program.user = reader.configuration.user
         program.environment = program.image.environment
-        program.folder = program.image.folder.isEmpty ? nil : program.image.folder
-        (program.image.environment, program.image.folder) = ([], "")
+        program.directory = program.image.directory.isEmpty ? nil : program.image.directory
+        program.image.environment = []
+        program.image.directory = ""
         (program.health, program.readiness) = reader.probes.ofProgram
         return program
     }
@@ -70,16 +74,17 @@ extension PodReader {
     /// What a container says of the Pod as a whole.
     private mutating func takeOver(_ reader: PodReader) {
         findings += reader.findings
-        (files, ports) = (reader.files, reader.ports)
+        files = reader.files
+        ports = reader.ports
         workload.hostPaths = reader.workload.hostPaths
         workload.followedImages = reader.workload.followedImages
         if reader.workload.pulling == .always {
             workload.followedImages.append(reader.configuration.image.name)
         }
         configuration.publish = reader.configuration.publish
-        let reserve = reader.configuration.place.reserve
-        configuration.place.reserve.memory += reserve.memory
-        configuration.place.reserve.processors += reserve.processors
+        let reserve = reader.configuration.placement.reserve
+        configuration.placement.reserve.memory += reserve.memory
+        configuration.placement.reserve.processors += reserve.processors
         containerLimits.append(reader.configuration.limits)
         configuration.limits = ResourceLimits(together: containerLimits)
     }

@@ -1,4 +1,4 @@
-// What lies in a program's files: folders of the host's, volumes that mesh keeps, ConfigMaps and Secrets.
+// What lies in a program's files: directories of the host's, volumes that mesh keeps, ConfigMaps and Secrets.
 
 import Primitives
 import Workloads
@@ -7,12 +7,12 @@ import Workloads
 enum PodVolume: Hashable {
     /// In memory, of so many bytes at most, or 0.
     case memory(UInt64)
-    /// A folder that several containers share, or that lies on the disk.
+    /// A directory that several containers share, or that lies on the disk.
     case shared(String, UInt64)
     /// One that mesh keeps for the namespace.
     case kept(String)
     case host(path: String, isMade: Bool)
-    /// Files of the manifests' own, in a folder that is called so.
+    /// Files of the manifests' own, in a directory that is called so.
     case files([PodFile], name: String)
     /// It was refused already.
     case none
@@ -21,7 +21,7 @@ enum PodVolume: Hashable {
 /// What a manifest holds itself, on its way to a volume.
 package struct ManifestFile: Hashable, Sendable {
     package let namespace: String
-    /// The volume's name; with a path behind it where that is a folder: `configmap-settings.1f3a/web.conf`.
+    /// The volume's name; with a path behind it where that is a directory: `configmap-settings.1f3a/web.conf`.
     package let path: String
     package let bytes: [UInt8]
 }
@@ -42,7 +42,8 @@ extension PodReader {
         let name = (reference["name"] ?? reference["secretName"])?.text ?? ""
         guard let source = objects.find(kind, name, in: namespace) else {
             if try reference["optional"]?.flag("optional") == true { return nil }
-            let near = NearWord.nearest(to: name, among: objects.all(kind, in: namespace).map(\.name))
+            let near = SpellingSuggestion.nearest(
+                to: name, among: objects.all(kind, in: namespace).map(\.name))
             let made = kind == .secret ? "secret generic" : "configmap"
             throw reference.note(
                 "\(kind.rawValue)/\(name) is in none of the files",
@@ -68,20 +69,20 @@ extension PodReader {
     }
 
     private mutating func volume(_ item: ComposeValue, _ name: String) throws(FileNote) -> PodVolume {
-        if let order = item["emptyDir"] { return try emptyFolder(order, name) }
-        if let folder = item["hostPath"] {
-            let path = try folder["path"]?.string("path") ?? ""
+        if let order = item["emptyDir"] { return try emptyDirectory(order, name) }
+        if let directory = item["hostPath"] {
+            let path = try directory["path"]?.string("path") ?? ""
             guard path.hasPrefix("/"), !path.contains(":"), !path.contains(",") else {
-                throw folder.note("\"\(path)\" is no directory of the host's", fix: "write path: /DIR")
+                throw directory.note("\"\(path)\" is no directory of the host's", fix: "write path: /DIR")
             }
             if ["docker.sock", "podman.sock", "containerd.sock", "crio.sock"].contains(where: {
                 path.hasSuffix("/" + $0)
             }) {
-                throw folder.note(
+                throw directory.note(
                     "no container engine is here that could answer",
                     fix: "leave it out: mesh ps and mesh logs show what runs")
             }
-            return .host(path: path, isMade: folder["type"]?.text?.hasSuffix("OrCreate") == true)
+            return .host(path: path, isMade: directory["type"]?.text?.hasSuffix("OrCreate") == true)
         }
         if let claim = item["persistentVolumeClaim"] {
             let claimed = try claim["claimName"]?.string("claimName") ?? name
@@ -116,7 +117,7 @@ extension PodReader {
         return item.entries.count > 1 ? .none : .shared(scratch(name), 0)
     }
 
-    /// The name of a folder on the disk that lives as long as its Pod. Each run of a CronJob is another Pod, and so is each
+    /// The name of a directory on the disk that lives as long as its Pod. Each run of a CronJob is another Pod, and so is each
     /// try of a Job that doesn't restart its containers.
     private func scratch(_ name: String) -> String {
         let isOnce =
@@ -124,7 +125,8 @@ extension PodReader {
         return (isOnce ? Volume.Scratch.ofLaunch : .ofInstance).rawValue + name
     }
 
-    private mutating func emptyFolder(_ order: ComposeValue, _ name: String) throws(FileNote) -> PodVolume {
+    private mutating func emptyDirectory(_ order: ComposeValue, _ name: String) throws(FileNote) -> PodVolume
+    {
         let spec = object.pod?["spec"]
         let containers = (spec?["containers"]?.items ?? []) + (spec?["initContainers"]?.items ?? [])
         let count = containers.count { container in
@@ -225,7 +227,7 @@ extension PodReader {
         for item in value.items {
             let name = try item["name"]?.string("name") ?? ""
             guard let volume = volumes[name] else {
-                let near = NearWord.nearest(to: name, among: volumes.keys.sorted())
+                let near = SpellingSuggestion.nearest(to: name, among: volumes.keys.sorted())
                 throw item.note(
                     "the Pod has no volume \(name)",
                     fix: near.map { "did you mean \($0)?" } ?? "add it to volumes:")
@@ -260,7 +262,7 @@ extension PodReader {
         return text.isEmpty ? "" : try PodReader.inner(item.with(.text(text, isPlain: false)), or: "")
     }
 
-    /// - Parameter part: a file or folder in it; empty for all of it.
+    /// - Parameter part: a file or directory in it; empty for all of it.
     private mutating func source(
         _ volume: PodVolume, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> (Volume.Source, isReadOnly: Bool)? {

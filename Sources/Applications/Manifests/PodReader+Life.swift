@@ -8,7 +8,7 @@ struct Probes: Hashable {
     var liveness: HealthCheck?
     var readiness: HealthCheck?
     /// What the program may take to begin.
-    var start = MonotonicTime.Span.seconds(0)
+    var start = MonotonicTime.Duration.seconds(0)
 
     /// When the Services of the Pod are to lead to it.
     var ready: Readiness? {
@@ -16,10 +16,10 @@ struct Probes: Hashable {
         return liveness == nil ? .healthy : .check(whole(readiness, restarts: false))
     }
 
-    /// That of liveness where there is one, since it starts a program anew.
+    /// That of liveness where there is one, since it starts a program again.
     var check: HealthCheck? { (liveness ?? readiness).map { whole($0, restarts: liveness != nil) } }
 
-    /// The same for one of several containers, which is started anew alone.
+    /// The same for one of several containers, which is started again alone.
     var ofProgram: (health: HealthCheck?, readiness: HealthCheck?) {
         (liveness.map { whole($0, restarts: true) }, readiness.map { whole($0, restarts: false) })
     }
@@ -78,10 +78,10 @@ extension PodReader {
 
     private func seconds(
         _ value: ComposeValue, _ key: String, usual: Int
-    ) throws(FileNote) -> MonotonicTime.Span {
+    ) throws(FileNote) -> MonotonicTime.Duration {
         let count = try value[key]?.integer(key) ?? usual
         let least = key == "initialDelaySeconds" ? 0 : 1
-        return min(.seconds(UInt64(max(count, least))), Limits.healthSpanMaximum)
+        return min(.seconds(UInt64(max(count, least))), Limits.healthDurationMaximum)
     }
 
     private func test(_ value: ComposeValue) throws(FileNote) -> HealthCheck.Test {
@@ -106,8 +106,8 @@ extension PodReader {
     }
 
     /// By its number, or by its name among the container's ports.
-    private func port(_ value: ComposeValue?, _ place: ComposeValue) throws(FileNote) -> UInt16 {
-        guard let value else { throw place.note("the probe has no port", fix: "add port: 8080") }
+    private func port(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote) -> UInt16 {
+        guard let value else { throw location.note("the probe has no port", fix: "add port: 8080") }
         let text = try value.string("port")
         if let port = ports.first(where: { $0.name == text && !text.isEmpty }) { return port.port.port }
         guard let number = UInt16(text), number > 0 else {
@@ -121,7 +121,8 @@ extension PodReader {
     // MARK: Life
 
     mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
-        workload.patience = .seconds(UInt64(min(try value.integer("terminationGracePeriodSeconds"), 86_400)))
+        workload.stopTimeout = .seconds(
+            UInt64(min(try value.integer("terminationGracePeriodSeconds"), 86_400)))
     }
 
     mutating func readRestart(_ value: ComposeValue) throws(FileNote) {
@@ -156,7 +157,7 @@ extension PodReader {
         // Each instance is a workload where they have names.
         guard ordinal == nil else { return }
         let text = try value.string("replicas")
-        configuration.place.count = try value.checked { () throws(ConfigurationError) in
+        configuration.placement.count = try value.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.instances(text)
         }
     }
@@ -166,7 +167,7 @@ extension PodReader {
         guard ordinal == nil else { return }
         try readCount(value)
         let together = try object.jobSpec?["parallelism"]?.integer("parallelism") ?? 1
-        if configuration.place.count != .number(UInt64(together)) {
+        if configuration.placement.count != .number(UInt64(together)) {
             tell(.otherwise("all of them run at once"))
         }
     }
@@ -176,7 +177,7 @@ extension PodReader {
     }
 
     mutating func readSuspension(_ value: ComposeValue) throws(FileNote) {
-        if try value.flag("suspend") { configuration.place.count = .number(0) }
+        if try value.flag("suspend") { configuration.placement.count = .number(0) }
     }
 
     // MARK: Times
@@ -208,7 +209,7 @@ extension PodReader {
         configuration.schedule.overlap = overlap
     }
 
-    /// An object whose template it doesn't find would make Pods for ever, and a cluster refuses it.
+    /// An object whose template it doesn't find would make Pods indefinitely, and a cluster refuses it.
     mutating func checkSelector(_ value: ComposeValue) throws(FileNote) {
         let isPlain = object.kind == .replicationController
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)
@@ -246,36 +247,36 @@ extension PodReader {
     }
 
     private mutating func spec(
-        _ label: String, _ way: String, _ values: [String], _ place: ComposeValue
+        _ label: String, _ way: String, _ values: [String], _ location: ComposeValue
     ) throws(FileNote) {
         let name = label.split(separator: "/").last.map(String.init) ?? label
         if label.contains("kubernetes.io/"), ["os", "arch"].contains(name) {
             if name == "os", values != ["linux"] {
-                throw place.note("all hosts have Linux", fix: "take it out")
+                throw location.note("all hosts have Linux", fix: "take it out")
             }
             if name == "arch" { tell(.otherwise("the image is the one for the host's processor")) }
             return
         }
         let isWanted = way == "In"
         guard isWanted && values.count == 1 || way == "NotIn" else {
-            throw place.note(
+            throw location.note(
                 "a host can't be chosen by \(label) \(way) \(values.joined(separator: ", "))",
                 fix: "give the hosts that you mean a label of their own, with one value")
         }
         for value in values {
             let text = "\(label == "kubernetes.io/hostname" ? "host" : label)\(isWanted ? "=" : "!=")\(value)"
-            let condition = try place.checked { () throws(ConfigurationError) in
+            let condition = try location.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.condition(text)
             }
-            if !configuration.place.conditions.contains(condition) {
-                configuration.place.conditions.append(condition)
+            if !configuration.placement.conditions.contains(condition) {
+                configuration.placement.conditions.append(condition)
             }
         }
     }
 
     mutating func readHostName(_ value: ComposeValue) throws(FileNote) {
         let name = try value.string("nodeName")
-        configuration.place.conditions.append(
+        configuration.placement.conditions.append(
             try value.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.condition("host=\(name)")
             })
@@ -296,10 +297,10 @@ extension PodReader {
         // What is limited and not asked for is asked for.
         let asked = { (key: String) in value["requests"]?[key] ?? value["limits"]?[key] }
         if let memory = asked("memory") {
-            configuration.place.reserve.memory = UInt64(min(max(try memory.memory("memory"), 0), 0x1p60))
+            configuration.placement.reserve.memory = UInt64(min(max(try memory.memory("memory"), 0), 0x1p60))
         }
         if let processors = asked("cpu") {
-            configuration.place.reserve.processors = UInt64(
+            configuration.placement.reserve.processors = UInt64(
                 (min(max(try processors.quantity("cpu"), 0), 100_000) * 1_000).rounded())
         }
     }

@@ -9,7 +9,8 @@ extension PodReader {
         for entry in value?.entries ?? []
         where !["memory", "cpu"].contains(entry.key) && !entry.key.contains("/") {
             guard entry.key == "ephemeral-storage" || entry.key.hasPrefix("hugepages-") else {
-                let near = NearWord.nearest(to: entry.key, among: ["memory", "cpu", "ephemeral-storage"])
+                let near = SpellingSuggestion.nearest(
+                    to: entry.key, among: ["memory", "cpu", "ephemeral-storage"])
                 throw entry.value.note(
                     section == "limits"
                         ? "nothing is limited by \(entry.key)" : "there is no resource \(entry.key)",

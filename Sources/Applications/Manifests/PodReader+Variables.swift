@@ -105,7 +105,7 @@ extension PodReader {
         guard let data = try data(kind, reference) else { return nil }
         guard let entry = data.first(where: { $0.key == key }) else {
             if try reference["optional"]?.flag("optional") == true { return nil }
-            let near = NearWord.nearest(to: key, among: data.map(\.key))
+            let near = SpellingSuggestion.nearest(to: key, among: data.map(\.key))
             throw reference.note(
                 "\(kind.rawValue)/\(reference["name"]?.text ?? "") has no key \(key)",
                 fix: near.map { "did you mean \($0)?" } ?? "add it there, or write optional: true")
@@ -124,7 +124,7 @@ extension PodReader {
 
     // MARK: The Pod itself
 
-    mutating func text(ofField path: String, _ place: ComposeValue) throws(FileNote) -> String {
+    mutating func text(ofField path: String, _ location: ComposeValue) throws(FileNote) -> String {
         let pod = object.pod
         for (prefix, section) in [("metadata.labels['", "labels"), ("metadata.annotations['", "annotations")]
         where path.hasPrefix(prefix) && path.hasSuffix("']") {
@@ -132,7 +132,7 @@ extension PodReader {
         }
         switch path {
         case "metadata.name":
-            if configuration.place.count != .number(1) {
+            if configuration.placement.count != .number(1) {
                 tell(.otherwise("all instances are told the one name \(podName)"))
             }
             return podName
@@ -149,7 +149,7 @@ extension PodReader {
             )
             return podName
         default:
-            throw place.note(
+            throw location.note(
                 "a Pod has no field \(path) to tell",
                 fix: "write metadata.name, metadata.namespace, metadata.labels['KEY'] or status.podIP")
         }

@@ -45,7 +45,7 @@ package struct PodReader {
     /// Of each container that was read.
     var containerLimits: [ResourceLimits] = []
     /// Where the field stands that is being read.
-    private(set) var place = (line: 1, key: "", file: "")
+    private(set) var location = (line: 1, key: "", file: "")
 
     init(
         _ object: ManifestObject, named name: WorkloadName, ordinal: Int? = nil, in objects: ManifestObjects
@@ -70,11 +70,11 @@ package struct PodReader {
         configuration.restart = isJob ? .onFailure : .always
         // Kubernetes' own, where a CronJob says nothing.
         if object.kind == .cronJob { configuration.schedule.overlap = .allow }
-        if object.kind == .daemonSet { configuration.place.count = .eachHost }
-        configuration.place.isExclusive =
+        if object.kind == .daemonSet { configuration.placement.count = .eachHost }
+        configuration.placement.isExclusive =
             object.kind == .statefulSet || object.spec?["strategy"]?["type"]?.text == "Recreate"
         addServiceVariables()
-        place = (object.line, object.title, object.value.source.path)
+        location = (object.line, object.title, object.value.source.path)
         read(object.value, by: object.kind.fields, at: object.title)
         finish()
     }
@@ -95,14 +95,14 @@ package struct PodReader {
                 continue
             }
             let isFrame = ["spec", "template", "jobTemplate"].contains(field.name)
-            let outer = place
-            place = (entry.line, isFrame ? path : "\(path).\(field.name)", value.source.path)
+            let outer = location
+            location = (entry.line, isFrame ? path : "\(path).\(field.name)", value.source.path)
             let isDone = read(entry, by: field)
             if isDone, case .fields(let below) = field.content {
-                let key = place.key
+                let key = location.key
                 for item in entry.value.items { read(item, by: below, at: key) }
             }
-            place = outer
+            location = outer
         }
     }
 
@@ -118,12 +118,12 @@ package struct PodReader {
             do throws(FileNote) { try reader(&self, entry.value) } catch {
                 findings.append(
                     ComposeFinding(
-                        file: error.file ?? place.file, line: error.line, key: place.key,
+                        file: error.file ?? location.file, line: error.line, key: location.key,
                         fate: .refused(error.error.what, fix: error.error.fix)))
                 return false
             }
         }
-        let key = place.key
+        let key = location.key
         if key != object.title, !findings[before...].contains(where: { $0.key == key }) { tell(field.fate) }
         return switch field.fate {
         case .asWritten, .otherwise: true
@@ -134,7 +134,7 @@ package struct PodReader {
     /// What becomes of the field that is being read.
     mutating func tell(_ fate: ComposeKey.Fate, line: Int? = nil) {
         findings.append(
-            ComposeFinding(file: place.file, line: line ?? place.line, key: place.key, fate: fate))
+            ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
     }
 
     mutating func refuseTrue(_ value: ComposeValue, _ what: String, fix: String) throws(FileNote) {
@@ -195,7 +195,7 @@ package struct PodReader {
 
     /// What several fields say together.
     private mutating func finish() {
-        place = (object.line, object.title, object.value.source.path)
+        location = (object.line, object.title, object.value.source.path)
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {
             tell(.refused("the CronJob has no times", fix: "add schedule: \"0 3 * * *\""))
         }

@@ -24,7 +24,8 @@ struct ServiceRelay {
     func connect(_ configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }
-            (configuration.egress, configuration.names) = ([], [])
+            configuration.egress = []
+            configuration.names = []
         }
         guard configuration.workload == callee,
             !configuration.accepts.contains(where: { $0.from.matches(name) && $0.ports.isEmpty })

@@ -16,7 +16,7 @@ package enum Procfile {
         return lines.allSatisfy { entry($0) != nil }
     }
 
-    /// - Parameter variables: of the folder's `.env`, each `NAME=value`.
+    /// - Parameter variables: of the directory's `.env`, each `NAME=value`.
     package static func read(_ text: String, variables: [String]) throws(FileNote) -> [PlannedProgram] {
         var programs: [PlannedProgram] = []
         for (index, line) in text.lines.enumerated() where !isSilent(line) {

@@ -66,7 +66,8 @@ package struct EnvironmentFile {
 
     /// Up to the line's end, without the blanks before that.
     private mutating func unquoted() -> String {
-        var (text, blanks) = (String.UnicodeScalarView(), String.UnicodeScalarView())
+        var text = String.UnicodeScalarView()
+        var blanks = String.UnicodeScalarView()
         while let letter = rest.first, letter != "\n" {
             rest = rest.dropFirst()
             if letter == " " || letter == "\t" {

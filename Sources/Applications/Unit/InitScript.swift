@@ -13,7 +13,7 @@ package enum InitScript {
         let name = path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...]
         var program = PlannedProgram(
             name: String(name.hasSuffix(".sh") ? name.dropLast(3) : name), command: holder + [path, "start"])
-        program.folder = "/"
+        program.directory = "/"
         program.restart = .onFailure
         // Else it would hand its order on to systemd.
         program.environment = ["PATH=\(ServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]

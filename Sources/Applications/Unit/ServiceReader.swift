@@ -29,10 +29,10 @@ package struct ServiceReader {
 
     /// - Parameters:
     ///   - unit: the unit's name, `redis-server.service`, with its instance where it has one.
-    ///   - folder: where it lies.
+    ///   - directory: where it lies.
     ///   - holder: the words that run a program which goes into the background (`Type=forking`).
     package static func read(
-        _ text: String, unit: String, folder: String, host: HostFacts, holder: [String]
+        _ text: String, unit: String, directory: String, host: HostFacts, holder: [String]
     ) throws(FileNote) -> PlannedProgram {
         let unit = unit.hasSuffix(".service") ? unit : printedName(text) ?? unit
         var reader = ServiceReader(
@@ -42,7 +42,7 @@ package struct ServiceReader {
             ))
         do throws(FileNote) {
             try reader.file.add(text)
-            for dropIn in UnitDropIns.of(unit, in: folder, host) {
+            for dropIn in UnitDropIns.of(unit, in: directory, host) {
                 guard dropIn.text.utf8.count <= Limits.configurationBytesMaximum else {
                     throw FileNote(
                         1,
@@ -66,10 +66,10 @@ package struct ServiceReader {
 
     private mutating func read(holder: [String]) throws(FileNote) {
         program.notes = UnitKeys.notes(file.entries)
-        program.folder = "/"
+        program.directory = "/"
         try readUser()
         try readEnvironment()
-        try readFolders()
+        try readDirectories()
         try readLimits()
         try readCommands(holder: holder)
         try readRestart()
@@ -91,7 +91,7 @@ package struct ServiceReader {
         return words
     }
 
-    // MARK: User, folders, variables
+    // MARK: User, directories, variables
 
     private mutating func readUser() throws(FileNote) {
         if let (name, line) = try last("User"), name != host.userName {
@@ -108,13 +108,13 @@ package struct ServiceReader {
             program.notes.append(
                 FileNote(line, "DynamicUser has no effect: no user is made up", fix: "name one by User="))
         }
-        guard let (folder, line) = try last("WorkingDirectory") else { return }
-        let path = folder.hasPrefix("-") ? String(folder.dropFirst()) : folder
+        guard let (directory, line) = try last("WorkingDirectory") else { return }
+        let path = directory.hasPrefix("-") ? String(directory.dropFirst()) : directory
         guard path == "~" || path.hasPrefix("/") else {
             throw FileNote(
-                line, "WorkingDirectory=\(folder) isn't a whole path", fix: "name the directory from / on")
+                line, "WorkingDirectory=\(directory) isn't a whole path", fix: "name the directory from / on")
         }
-        program.folder = path == "~" ? host.home : path
+        program.directory = path == "~" ? host.home : path
     }
 
     private mutating func readEnvironment() throws(FileNote) {
@@ -150,7 +150,7 @@ package struct ServiceReader {
         variables[String(name)] = String(variable.dropFirst(name.count + 1))
     }
 
-    private mutating func readFolders() throws(FileNote) {
+    private mutating func readDirectories() throws(FileNote) {
         for (key, base) in [
             ("Runtime", "%t"), ("State", "%S"), ("Cache", "%C"), ("Logs", "%L"), ("Configuration", "%E"),
         ] {
@@ -163,7 +163,7 @@ package struct ServiceReader {
                 }
             }
             guard !paths.isEmpty else { continue }
-            program.preparation.folders += paths.map { .init(path: $0, mode: mode) }
+            program.preparation.directories += paths.map { .init(path: $0, mode: mode) }
             program.environment.append("\(key.uppercased())_DIRECTORY=\(paths.joined(separator: ":"))")
         }
     }
@@ -297,9 +297,9 @@ package struct ServiceReader {
             }
         for key in ["TimeoutSec", "TimeoutStopSec"] {
             guard let (text, _) = try last(key) else { continue }
-            // Zero is for ever to systemd; a day is as good.
-            let span = UnitText.span(text) ?? .seconds(0)
-            program.patience = span.nanoseconds == 0 ? .seconds(86_400) : span
+            // Zero means no limit to systemd; a day is as good.
+            let duration = UnitText.duration(text) ?? .seconds(0)
+            program.timeout = duration.nanoseconds == 0 ? .seconds(86_400) : duration
         }
     }
 

@@ -1,7 +1,7 @@
 // What `systemctl edit` and its like add to a unit: the files `UNIT.d/*.conf` (systemd.unit(5)).
 
 enum UnitDropIns {
-    /// A file of a later folder stands in place of one of the same name.
+    /// A file of a later directory stands in place of one of the same name.
     private static let places: [[String]] = ["system", "user"].map { kind in
         ["/lib", "/usr/lib", "/usr/local/lib", "/run", "/etc"].map { "\($0)/systemd/\(kind)" }
     }
@@ -10,17 +10,18 @@ enum UnitDropIns {
     ///
     /// - Parameters:
     ///   - unit: with its instance, where it has one.
-    ///   - folder: where the unit lies.
-    static func of(_ unit: String, in folder: String, _ host: HostFacts) -> [(file: String, text: String)] {
+    ///   - directory: where the unit lies.
+    static func of(_ unit: String, in directory: String, _ host: HostFacts) -> [(file: String, text: String)]
+    {
         let own = "\(host.home)/.config/systemd/user"
-        let folders =
-            folder == own ? places[1] + [own] : places.first { $0.contains(folder) } ?? [folder]
+        let directories =
+            directory == own ? places[1] + [own] : places.first { $0.contains(directory) } ?? [directory]
         var files: [String: String] = [:]
         for name in names(unit) {
-            for folder in folders {
-                let place = "\(folder)/\(name).d"
-                for file in host.list(place) where file.hasSuffix(".conf") {
-                    files[file] = "\(place)/\(file)"
+            for directory in directories {
+                let location = "\(directory)/\(name).d"
+                for file in host.list(location) where file.hasSuffix(".conf") {
+                    files[file] = "\(location)/\(file)"
                 }
             }
         }

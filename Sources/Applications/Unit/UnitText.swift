@@ -109,7 +109,8 @@ enum UnitText {
                 isPlain = false
             } else if quote == nil, character.isWhitespace {
                 if let ended = word { words.append(finished(ended)) }
-                (word, isPlain) = (nil, true)
+                word = nil
+                isPlain = true
             } else {
                 word = (word ?? "") + String(character)
             }
@@ -160,7 +161,7 @@ enum UnitText {
     }
 
     /// `90`, `1min 30s`, `500ms`; nil for `infinity` and what isn't a span.
-    static func span(_ text: String) -> MonotonicTime.Span? {
+    static func duration(_ text: String) -> MonotonicTime.Duration? {
         let units: [(String, UInt64)] = [
             ("ms", 1), ("msec", 1), ("s", 1000), ("sec", 1000), ("second", 1000), ("seconds", 1000),
             ("m", 60_000), ("min", 60_000), ("minute", 60_000), ("minutes", 60_000), ("h", 3_600_000),

@@ -27,5 +27,5 @@
 #include "seccomp.h"
 #include "standing.h"
 #include "state.h"
-#include "userland_stack.h"
+#include "user_space_stack.h"
 #include "volumes.h"

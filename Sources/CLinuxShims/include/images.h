@@ -9,14 +9,14 @@ enum { MESH_PLACE_ONLY = 010000000 };
 /// Opens `path` as a process would whose root is `root`: links lead nowhere else. Close-on-exec; -1 with errno.
 int mesh_open_inside(int root, const char *path, int flags);
 
-/// Makes the current folder, which must be a mount, the root of this mount namespace, and lets go of the old one.
+/// Makes the current directory, which must be a mount, the root of this mount namespace, and lets go of the old one.
 int mesh_change_root(void);
 
 /// Takes everything out of the bounding set but those capabilities (bits of 1 << CAP_…) that `kept` names, so that
 /// nothing that this process executes has more. 0, or -1 with errno.
 int mesh_bound_capabilities(uint64_t kept);
 
-/// Makes a mount read-only, and with `is_recursive` those in it. `tree`: of mesh_open_tree, or any folder's descriptor
+/// Makes a mount read-only, and with `is_recursive` those in it. `tree`: of mesh_open_tree, or any directory's descriptor
 /// that is a mount. 0, or -1 with errno.
 int mesh_make_read_only(int tree, int is_recursive);
 

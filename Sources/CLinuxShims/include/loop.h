@@ -2,7 +2,7 @@
 #pragma once
 #include <stdint.h>
 
-#include "userland_stack.h"
+#include "user_space_stack.h"
 
 /// Called on the loop's thread, between its turns.
 typedef void (*mesh_loop_listener)(void *context, const struct mesh_readiness *ready, int count);

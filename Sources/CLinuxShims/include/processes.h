@@ -22,7 +22,7 @@ int mesh_set_no_new_privileges(void);
 int mesh_drop_capabilities(void);
 
 /// Keeps those capabilities (bits of 1 << CAP_…) that the process has and `kept` names, and gives up the
-/// others for good: ambient and inheritable ones, and the bounding set as far as it may. For a process that
+/// others permanently: ambient and inheritable ones, and the bounding set as far as it may. For a process that
 /// executes nothing that needs more. 0, or -1 with errno.
 int mesh_keep_capabilities(uint64_t kept);
 

@@ -15,7 +15,7 @@
 /// @return 0, or -1 with errno: the process is in no known state and must end.
 int mesh_sandbox(unsigned descriptors, const char *socket_name, int *listener, const char **step);
 
-/// The same with a folder as the root, whose regular files the process may read and write. `folder` is closed.
+/// The same with a directory as the root, whose regular files the process may read and write. `directory` is closed.
 ///
 /// @return a descriptor of the new root, or -1 with errno.
-int mesh_sandbox_in_folder(unsigned descriptors, int folder, const char **step);
+int mesh_sandbox_in_directory(unsigned descriptors, int directory, const char **step);

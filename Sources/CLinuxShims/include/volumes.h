@@ -20,7 +20,7 @@ off_t mesh_next_data(int file, off_t offset, off_t size);
 /// memmem(3).
 const void *mesh_find(const void *bytes, size_t size, const void *wanted, size_t count);
 
-/// rename(2) that fails with EEXIST in place of replacing an empty folder, where the file system can.
+/// rename(2) that fails with EEXIST in place of replacing an empty directory, where the file system can.
 int mesh_rename_new(const char *from, const char *to);
 
 /// Takes room on the disk for a part of a file, whose size stays. 0 also where the file system can't; else -1 with errno.

@@ -256,7 +256,7 @@ package struct ConfigurationCompiler {
     package static func content(
         _ file: String, atMost maximum: Int = Limits.configurationBytesMaximum
     ) throws(ConfigurationFailure) -> [UInt8] {
-        do throws(Complaint) {
+        do throws(CommandError) {
             // One byte more than may be read tells a file at the limit from a longer one.
             let limit = maximum + 1
             return file == "-"

@@ -52,7 +52,7 @@ extension ConfigurationCompiler {
         }
         guard var check = try healthCheck(test) else { return nil }
         func read(
-            _ name: String, _ place: WritableKeyPath<HealthCheck, MonotonicTime.Span>
+            _ name: String, _ place: WritableKeyPath<HealthCheck, MonotonicTime.Duration>
         ) throws(ConfigurationProblem) {
             guard let value = values[name] else { return }
             let text = try text(value, name)

@@ -47,7 +47,7 @@ package struct NodeConfigurationCompiler {
         var configuration = NodeConfiguration()
         for key in NodeConfigurationKey.all {
             guard let value = values[key.name] else { continue }
-            configuration[keyPath: key.place] = entries(value, key)
+            configuration[keyPath: key.field] = entries(value, key)
         }
         return configuration
     }

@@ -8,7 +8,7 @@ import Workloads
 
 package enum PolicyGrammar {
     /// `90s`, `10m`, `2h` or `7d`.
-    package static func span(_ text: String) throws(ConfigurationError) -> MonotonicTime.Span {
+    package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
         guard let unit = text.last.flatMap({ units[$0] }), let count = UInt64(text.dropLast()),
             (1...31_536_000 / unit).contains(count), text.dropLast().allSatisfy(\.isNumber)
@@ -90,9 +90,9 @@ package enum PolicyGrammar {
     /// Gives an error of the grammar the exit code of wrong use.
     package static func stated<Value>(
         _ body: () throws(ConfigurationError) -> Value
-    ) throws(Complaint) -> Value {
+    ) throws(CommandError) -> Value {
         do throws(ConfigurationError) { return try body() } catch {
-            throw Complaint(error.what, fix: error.fix, exitCode: 64)
+            throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }
     }
 }

@@ -34,7 +34,7 @@ extension ConfigurationCompiler {
         }
         if let value = values["helper"] { program.isHelper = try isTrue(value, "helper") }
         if let variables = values["environment"] { program.environment = try environment(variables) }
-        program.folder = try values["folder"].map { (value) throws(ConfigurationProblem) in
+        program.directory = try values["folder"].map { (value) throws(ConfigurationProblem) in
             try text(value, "folder")
         }
         if let value = values["restart"] {
@@ -76,7 +76,8 @@ extension ConfigurationCompiler {
                 try item.checked { () throws(ConfigurationError) in try key.read(text, names, &own) }
             }
         }
-        (result.image, result.user) = (own.image, own.user)
+        result.image = own.image
+        result.user = own.user
     }
 
     private static func command(_ value: YAMLValue, of name: String) throws(ConfigurationProblem) -> [String]

@@ -8,7 +8,7 @@ enum ShellText {
         "ruby", "envsubst", "make",
     ]
 
-    /// The first variable or home folder in `text`: `${HOME}`, `$HOME` or `~`.
+    /// The first variable or home directory in `text`: `${HOME}`, `$HOME` or `~`.
     static func variable(in text: String) -> String? {
         if text == "~" || text.hasPrefix("~/") { return "~" }
         let parts = text.split(separator: "$", omittingEmptySubsequences: false).dropFirst()

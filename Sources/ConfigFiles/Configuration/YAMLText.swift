@@ -53,7 +53,9 @@ package enum YAMLText {
     /// A large project has millions of scalars, and so this looks at each byte once.
     private static func kind(_ bytes: UnsafeBufferPointer<UInt8>) -> (isPlain: Bool, needsEscapes: Bool) {
         guard let start = bytes.baseAddress, !bytes.isEmpty else { return (false, false) }
-        let (count, ranks, colon) = (bytes.count, ranks, UInt8(ascii: ":"))
+        let count = bytes.count
+        let ranks = ranks
+        let colon = UInt8(ascii: ":")
         var (index, found): (Int, UInt8) = (0, 0)
         while index < count {
             found |= ranks[Int(start[index])]

@@ -5,20 +5,20 @@ import HostSupport
 import Workloads
 
 package struct DeviceCatalog {
-    private let folders: [String]
+    private let directories: [String]
     /// A later one holds over an earlier one.
     private var files: [(path: String, content: DeviceFile)] = []
     /// Of files that can't be read. They matter only where a device is missed.
     private var problems: [String] = []
 
     package static func run(_ names: [String]) -> Never {
-        let edits = DeviceCatalog(MeshPaths.current().deviceFolders).edits(of: names)
+        let edits = DeviceCatalog(MeshPaths.current().deviceDirectories).edits(of: names)
         exit((try? StandardOutput.write(edits.encoded())) == nil ? 1 : 0)
     }
 
-    package init(_ folders: [String]) {
-        self.folders = folders
-        for path in folders.flatMap({ folder in entries(of: folder).map { "\(folder)/\($0)" } })
+    package init(_ directories: [String]) {
+        self.directories = directories
+        for path in directories.flatMap({ directory in entries(of: directory).map { "\(directory)/\($0)" } })
         where [".json", ".yaml", ".yml"].contains(where: path.hasSuffix) {
             do {
                 files.append(
@@ -69,30 +69,32 @@ package struct DeviceCatalog {
             } else if known.isEmpty {
                 "write one by the vendor's tool, such as nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml"
             } else { "there are \(known.sorted().prefix(8).joined(separator: ", "))" }
-        return "no CDI file in \(folders.joined(separator: ", ")) describes \(text); \(fix)"
+        return "no CDI file in \(directories.joined(separator: ", ")) describes \(text); \(fix)"
     }
 
     /// The links that ldconfig would make in the image, as the host has them: libcuda.so.1 beside libcuda.so.550.78.
-    private static func libraryLinks(of mounts: [DeviceEdits.Place]) -> [DeviceEdits.Place] {
-        func split(_ path: String) -> (folder: String, name: String) {
+    private static func libraryLinks(of mounts: [DeviceEdits.Mount]) -> [DeviceEdits.Mount] {
+        func split(_ path: String) -> (directory: String, name: String) {
             let slash = path.lastIndex(of: "/") ?? path.startIndex
             return (String(path[..<slash]), String(path[slash...].dropFirst()))
         }
         return mounts.compactMap { mount in
-            let (source, target) = (split(mount.source), split(mount.target))
+            let source = split(mount.source)
+            let target = split(mount.target)
             let parts = source.name.split(separator: ".so.")
             guard parts.count == 2 else { return nil }
             // A library's name for the loader has one number.
             let names = [parts[1].prefix { $0 != "." }, "0", "1", "2", "3", "4"].map {
                 "\(parts[0]).so.\($0)"
             }
-            return names.first { $0 != source.name && isSame("\(source.folder)/\($0)", mount.source) }
-                .map { DeviceEdits.Place(target.name, at: "\(target.folder)/\($0)") }
+            return names.first { $0 != source.name && isSame("\(source.directory)/\($0)", mount.source) }
+                .map { DeviceEdits.Mount(target.name, at: "\(target.directory)/\($0)") }
         }
     }
 
     private static func isSame(_ one: String, _ other: String) -> Bool {
-        var (first, second) = (stat(), stat())
+        var first = stat()
+        var second = stat()
         return stat(one, &first) == 0 && stat(other, &second) == 0
             && (first.st_dev, first.st_ino) == (second.st_dev, second.st_ino)
     }

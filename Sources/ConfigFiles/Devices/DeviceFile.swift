@@ -23,7 +23,8 @@ struct DeviceFile {
             throw ConfigurationProblem(
                 line: 1, "the file has no cdiVersion and kind", fix: "generate it again")
         }
-        (self.kind, common) = (kind, root["containerEdits"])
+        self.kind = kind
+        common = root["containerEdits"]
         for device in root.items("devices") {
             devices.append((try device.required("name"), device["containerEdits"]))
         }
@@ -50,7 +51,7 @@ struct DeviceFile {
         if let type = mount["type"]?.text, !["", "bind", "none"].contains(type) {
             return edits.notes.append("the device's \(type) isn't mounted at \(target)")
         }
-        let place = DeviceEdits.Place(try mount.path("hostPath"), at: target)
+        let place = DeviceEdits.Mount(try mount.path("hostPath"), at: target)
         if mount.texts("options").contains("ro") {
             edits.readOnlyMounts.append(place)
         } else {
@@ -73,8 +74,8 @@ struct DeviceFile {
                 edits.links.append(.init(parts[0], at: place))
             }
         } else if words.contains("update-ldcache") {
-            // In LD_LIBRARY_PATH the system's own folder would come before a program's own libraries.
-            edits.libraryFolders += values(of: "--folder").filter { !$0.hasSuffix("-linux-gnu") }
+            // In LD_LIBRARY_PATH the system's own directory would come before a program's own libraries.
+            edits.libraryDirectories += values(of: "--folder").filter { !$0.hasSuffix("-linux-gnu") }
         } else if !words.contains(where: needless.contains) {
             edits.notes.append("the device's hook \(hook["path"]?.text ?? "without a path") isn't run")
         }

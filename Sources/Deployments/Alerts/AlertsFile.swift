@@ -34,7 +34,7 @@ package enum AlertsFile {
     package static func refuse(inCompose file: String) throws(ConfigurationFailure) {
         let bytes = try ConfigurationCompiler.content(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),
-            let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, folder: "/")),
+            let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, directory: "/")),
             let found = roots.compactMap({ $0["x-mesh"]?["alerts"] ?? $0["alerts"] }).first
         else { return }
         let problem = ConfigurationProblem(

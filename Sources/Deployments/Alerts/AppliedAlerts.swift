@@ -17,11 +17,14 @@ package struct AppliedAlerts {
     }
 
     /// Before anything is changed.
-    package func refuse(_ place: MeshDirectories, isTrial: Bool) throws {
-        guard let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place),
-            StoredAlerts.isWithoutRight(try DomainHosts(runner, begins: !isTrial))
+    package func refuse(_ directories: MeshDirectories, isDryRun: Bool) throws {
+        guard
+            let runner = isDryRun
+                ? try RunnerClient.connectIfWorkloadsExist(directories)
+                : try RunnerClient.started(directories),
+            StoredAlerts.isWithoutRight(try DomainHosts(runner, begins: !isDryRun))
         else { return }
-        throw Complaint(
+        throw CommandError(
             "alerts are the whole domain's, and this host is no manager; nothing was changed",
             fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
     }
@@ -29,18 +32,20 @@ package struct AppliedAlerts {
     /// Waits until the living managers have them.
     ///
     /// - Returns: notes.
-    package func carryOut(_ place: MeshDirectories, isTrial: Bool, _ outcomes: inout ManagedOutcomes) throws
+    package func carryOut(_ directories: MeshDirectories, isDryRun: Bool, _ outcomes: inout ManagedOutcomes)
+        throws
         -> [String]
     {
-        var stored = try StoredAlerts(place.paths)
+        var stored = try StoredAlerts(directories.paths)
         let isSame = stored.settings.receivers == receivers
-        guard !isTrial else {
+        guard !isDryRun else {
             let list = receivers.isEmpty ? "nobody" : receivers.map(\.label).joined(separator: ", ")
             outcomes.add(alerts: isSame ? "nothing changes" : "would go to \(list)")
             return []
         }
-        let runner = try RunnerClient.started(place)
-        let (paths, hosts) = (runner.paths, try DomainHosts(runner))
+        let runner = try RunnerClient.started(directories)
+        let paths = runner.paths
+        let hosts = try DomainHosts(runner)
         try hosts?.waitUntilHeard()
         var settings = try StoredAlerts(paths).settings
         if settings.receivers != receivers || settings.time.milliseconds == 0 {
@@ -49,7 +54,7 @@ package struct AppliedAlerts {
             )
             // The runner takes the last client for the author.
             _ = try runner.list()
-            try KeyFiles.makeFolder(paths.alertsFolder)
+            try KeyFiles.makeDirectory(paths.alertsDirectory)
             try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())
         }
         let deadline = monotonicMilliseconds() + 10_000
@@ -60,7 +65,7 @@ package struct AppliedAlerts {
         } while (stored.status.settingsTime < settings.time || !stored.status.behind.isEmpty)
             && monotonicMilliseconds() < deadline
         guard stored.status.settingsTime >= settings.time, stored.settings.receivers == receivers else {
-            throw Complaint(
+            throw CommandError(
                 "mesh-runner doesn't follow the alerts of \(source), or another host has just changed them",
                 fix: "see mesh alerts; after an upgrade, restart mesh-runner")
         }

@@ -20,18 +20,18 @@ package struct AppliedCompose {
 
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
-    ///   - place: where kept specs lie.
+    ///   - directories: where kept specs lie.
     ///   - runsCommands: whether the commands of secrets run now, so that a new value is a change.
     package init(
-        _ files: [String], _ options: ComposeSelection, trustDomain: String?, place: MeshPaths,
+        _ files: [String], _ options: ComposeSelection, trustDomain: String?, directories: MeshPaths,
         runsCommands: Bool = false
     ) throws {
-        let folder = ComposeFolder(files, isExact: !options.file.isEmpty)
-        source = folder.files[0]
+        let directory = ComposeDirectory(files, isExact: !options.file.isEmpty)
+        source = directory.files[0]
         do {
-            let surroundings = try folder.surroundings(options)
-            let project = try ComposeProject(folder.files, folder: folder.folder, surroundings)
-            let ports = ComposePorts(place, trustDomain: trustDomain)
+            let surroundings = try directory.readerContext(options)
+            let project = try ComposeProject(directory.files, directory: directory.directory, surroundings)
+            let ports = ComposePorts(directories, trustDomain: trustDomain)
             plan = ComposePlan(
                 project, surroundings,
                 host: ComposeHost(
@@ -39,24 +39,24 @@ package struct AppliedCompose {
                     trustDomain: trustDomain))
         } catch {
             throw ConfigurationFailure(
-                file: error.file ?? folder.files[0],
+                file: error.file ?? directory.files[0],
                 problems: [ConfigurationProblem(line: error.line, error.error)])
         }
-        networks = try SharedNetworks(plan, in: place)
+        networks = try SharedNetworks(plan, in: directories)
         for workload in networks.workloads {
-            missing += AppliedCompose.missingFiles(of: workload, place)
+            missing += AppliedCompose.missingFiles(of: workload, directories)
             workloads.append(
                 try AppliedWorkload(
-                    workload, called: "the service \(workload.service)", source: folder.files[0],
-                    folder: plan.project.folder, way: ", by a file in a volume"))
+                    workload, called: "the service \(workload.service)", source: directory.files[0],
+                    directory: plan.project.directory, way: ", by a file in a volume"))
         }
-        SharedVolumes.complete(&workloads, in: place)
+        SharedVolumes.complete(&workloads, in: directories)
         if runsCommands, refusals.isEmpty {
             for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
                 _ = try SecretSources.output(of: command)
             }
         }
-        GrantedFiles.mark(&workloads, in: place)
+        GrantedFiles.mark(&workloads, in: directories)
     }
 
     /// A device is never made, and in a domain it may be another host's.
@@ -91,17 +91,17 @@ package struct AppliedCompose {
     }
 
     /// Another project of the same name would lose its workloads to this one.
-    package func refuseStrangers(in paths: MeshPaths) throws(Complaint) {
+    package func refuseOutsiders(in paths: MeshPaths) throws(CommandError) {
         for (name, spec) in kept(in: paths) where spec.source != source {
-            let isOfCompose = ComposeFolder.isNamed(String(spec.source.split(separator: "/").last ?? ""))
-            guard isOfCompose, FilePath.folder(of: spec.source) != plan.project.folder else { continue }
-            // The domain's project may have been applied on another host, from another folder.
+            let isOfCompose = ComposeDirectory.isNamed(String(spec.source.split(separator: "/").last ?? ""))
+            guard isOfCompose, FilePath.directory(of: spec.source) != plan.project.directory else { continue }
+            // The domain's project may have been applied on another host, from another directory.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
             // After the loss of that host its orders are signed here, and its file is gone.
             guard isOwn || StoredOrders.isSignedHere(name, in: paths) && FileStatus(spec.source) != nil else {
                 continue
             }
-            throw Complaint(
+            throw CommandError(
                 "\(spec.source) is a project called \(plan.namespace), too, and \(name) is its workload",
                 fix: "write another name: into one of them, or -p NAME", exitCode: 2)
         }
@@ -132,7 +132,7 @@ package struct AppliedCompose {
     /// What is done otherwise than it is written, a line each.
     package var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in
-            // A service whose profile isn't chosen is no news.
+            // A service whose profile isn't chosen is no surprise.
             guard case .otherwise(let how) = finding.fate, finding.key.count(where: { $0 == "." }) > 1 else {
                 return nil
             }
@@ -145,12 +145,12 @@ package struct AppliedCompose {
 
 /// Free ports of the host, which a workload keeps once it has them.
 final class ComposePorts {
-    private let place: MeshPaths
+    private let directories: MeshPaths
     private let trustDomain: String?
     private var taken: Set<ServicePort> = []
 
-    init(_ place: MeshPaths, trustDomain: String?) {
-        self.place = place
+    init(_ directories: MeshPaths, trustDomain: String?) {
+        self.directories = directories
         self.trustDomain = trustDomain
     }
 
@@ -170,7 +170,7 @@ final class ComposePorts {
     private func kept(
         _ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>
     ) -> UInt16? {
-        guard let spec = StoredOrders.spec(of: workload, in: place),
+        guard let spec = StoredOrders.spec(of: workload, in: directories),
             let before = spec.readConfiguration(trustDomain: trustDomain)
         else { return nil }
         let same = (before.publish + spec.published).first {

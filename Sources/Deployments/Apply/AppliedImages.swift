@@ -1,4 +1,4 @@
-// Images of workloads that are to be kept: here before anything is started, so that a name that is wrong changes nothing.
+// The images of managed workloads are fetched before anything is started, so that a name that is wrong changes nothing.
 
 import Applications
 import Glibc
@@ -12,14 +12,14 @@ package enum AppliedImages {
     ///
     /// - Parameters:
     ///   - pulls: else only those that are here are looked at.
-    ///   - isAnew: they have just been fetched anew.
+    ///   - isFresh: they have just been fetched again.
     package static func complete(
-        _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isAnew: Bool = false
-    ) throws(Complaint) {
+        _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isFresh: Bool = false
+    ) throws(CommandError) {
         let store = ImageStore(paths: paths)
         for index in workloads.indices {
             let configuration = workloads[index].configuration
-            let updated = try updatedSpec(of: workloads[index], in: paths, isAnew: isAnew)
+            let updated = try updatedSpec(of: workloads[index], in: paths, isFresh: isFresh)
             var digests = ImageDigests()
             for settings in configuration.images {
                 let name = try ImageArgument.name(settings.name)
@@ -32,7 +32,8 @@ package enum AppliedImages {
                         if let known = store.image(name) { known } else if pulls {
                             try store.bringFromAnywhere(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
-                    (digests[name], health) = (image?.digest, image?.healthCheck)
+                    digests[name] = image?.digest
+                    health = image?.healthCheck
                 }
                 let first = workloads[index].compose?.members.first?.configuration ?? configuration
                 if settings.name == first.image.name, workloads[index].spec.health == nil,
@@ -43,25 +44,25 @@ package enum AppliedImages {
                 if let health { workloads[index].checkMembers(of: settings.name, by: health) }
             }
             workloads[index].spec.images = digests
-            if configuration.place.update.isSet { workloads[index].spec.orderImages() }
+            if configuration.placement.update.isSet { workloads[index].spec.orderImages() }
         }
     }
 
     /// The standing spec, where `update:` has chosen its images. This host may have an older one under the name, or one that failed.
     private static func updatedSpec(
-        of workload: AppliedWorkload, in paths: MeshPaths, isAnew: Bool
-    ) throws(Complaint) -> WorkloadSpec? {
-        guard workload.configuration.place.update.isSet else { return nil }
+        of workload: AppliedWorkload, in paths: MeshPaths, isFresh: Bool
+    ) throws(CommandError) -> WorkloadSpec? {
+        guard workload.configuration.placement.update.isSet else { return nil }
         guard workload.compose?.services.allSatisfy({ $0.build == nil }) != false,
             workload.compose?.pulling != .never
         else {
-            throw Complaint(
+            throw CommandError(
                 "\(workload.spec.workload) has update, and its image doesn't come from a registry",
                 fix: "leave update out beside build and pull_policy: never", exitCode: 2)
         }
-        guard !isAnew, workload.compose?.pulling != .always,
+        guard !isFresh, workload.compose?.pulling != .always,
             let standing = StoredOrders.spec(of: workload.spec.workload, in: paths),
-            standing.place.update.isSet
+            standing.placement.update.isSet
         else { return nil }
         return standing
     }

@@ -14,14 +14,14 @@ package struct AppliedManifests {
     let files: [String]
     package let plan: ManifestPlan
     package private(set) var workloads: [AppliedWorkload] = []
-    /// Folders and files of the host's that volumes name, and that aren't there.
+    /// Directories and files of the host's that volumes name, and that aren't there.
     private(set) var missing: [ComposeFinding] = []
 
     /// - Parameters:
     ///   - files: whole paths, whose objects know each other.
     ///   - namespace: of objects that name none.
-    ///   - place: where kept specs lie.
-    package init(_ files: [String], namespace: String, trustDomain: String?, place: MeshPaths) throws {
+    ///   - location: where kept specs lie.
+    package init(_ files: [String], namespace: String, trustDomain: String?, directories: MeshPaths) throws {
         self.files = files
         var documents: [ComposeValue] = []
         do throws(FileNote) {
@@ -30,7 +30,7 @@ package struct AppliedManifests {
             throw ConfigurationFailure(
                 file: error.file ?? files[0], problems: [ConfigurationProblem(line: error.line, error.error)])
         }
-        let ports = ComposePorts(place, trustDomain: trustDomain)
+        let ports = ComposePorts(directories, trustDomain: trustDomain)
         plan = ManifestPlan(
             documents, namespace: namespace, relay: StateRelayProgram.command, freePort: ports.free)
         let generated = Dictionary(grouping: plan.files, by: \.namespace).mapValues { files in
@@ -45,7 +45,7 @@ package struct AppliedManifests {
             }
             var applied = try AppliedWorkload(
                 workload, called: workload.service, source: workload.file,
-                folder: FilePath.folder(of: workload.file), way: ": mount a ConfigMap in place of env")
+                directory: FilePath.directory(of: workload.file), way: ": mount a ConfigMap in place of env")
             applied.generatedVolumes = generated[applied.spec.workload.namespace] ?? []
             workloads.append(applied)
         }
@@ -69,9 +69,9 @@ package struct AppliedManifests {
     }
 
     private static func documents(_ path: String) throws(FileNote) -> [ComposeValue] {
-        let source = ComposeSource(path: path, folder: FilePath.folder(of: path))
+        let source = ComposeSource(path: path, directory: FilePath.directory(of: path))
         let bytes: [UInt8]
-        do throws(Complaint) {
+        do throws(CommandError) {
             bytes = try SOPSFile.plain(
                 try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch { throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path) }
@@ -98,8 +98,8 @@ package struct AppliedManifests {
 
     /// Complains of all refusals at once, or writes what volumes consist of.
     ///
-    /// - Parameter isTrial: nothing is written.
-    package func prepare(in paths: MeshPaths, isTrial: Bool) throws {
+    /// - Parameter isDryRun: nothing is written.
+    package func prepare(in paths: MeshPaths, isDryRun: Bool) throws {
         let problems = refusals.compactMap { finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
             return ConfigurationProblem(
@@ -107,24 +107,27 @@ package struct AppliedManifests {
                 ConfigurationError("\(finding.key): \(what)", fix: fix))
         }
         guard problems.isEmpty else { throw ConfigurationFailure(file: files[0], problems: problems) }
-        guard !isTrial else { return }
+        guard !isDryRun else { return }
         for file in plan.files { try AppliedManifests.write(file, in: paths) }
     }
 
-    /// In a volume, whose folders any user of an image may enter.
-    private static func write(_ file: ManifestFile, in paths: MeshPaths) throws(Complaint) {
-        let place = paths.volumeFolder(file.path, of: file.namespace)
-        var parent = FilePath.folder(of: paths.volumeFolder("x", of: file.namespace))
-        try PrivateFolder.make(parent, in: paths)
+    /// In a volume, whose directories any user of an image may enter.
+    private static func write(_ file: ManifestFile, in paths: MeshPaths) throws(CommandError) {
+        let location = paths.volumeDirectory(file.path, of: file.namespace)
+        var parent = FilePath.directory(of: paths.volumeDirectory("x", of: file.namespace))
+        try PrivateDirectory.make(parent, in: paths)
         for part in file.path.split(separator: "/").dropLast() {
             parent += "/\(part)"
             if mkdir(parent, 0o755) == 0 { chmod(parent, 0o755) }
-            guard FileStatus(parent, followsLink: false)?.isFolder != true else { continue }
-            throw Complaint("\(parent) is no directory", fix: "mesh volume remove it")
+            guard FileStatus(parent, followsLink: false)?.isDirectory != true else { continue }
+            throw CommandError("\(parent) is no directory", fix: "mesh volume remove it")
         }
-        let draft = "\(place).\(getpid())"
-        do { try FileBytes.replace(place, with: file.bytes, draft: draft) { fchmod($0, 0o444) == 0 } } catch {
-            throw Complaint("\(place) can't be written: \(errorText(error.code))", fix: "check its directory")
+        let draft = "\(location).\(getpid())"
+        do {
+            try FileBytes.replace(location, with: file.bytes, draft: draft) { fchmod($0, 0o444) == 0 }
+        } catch {
+            throw CommandError(
+                "\(location) can't be written: \(errorText(error.code))", fix: "check its directory")
         }
     }
 

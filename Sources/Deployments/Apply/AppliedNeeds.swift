@@ -11,12 +11,12 @@ package struct AppliedNeeds {
     package private(set) var notes: [String] = []
 
     /// Refuses what could never start.
-    package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(Complaint) {
+    package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         var specs = StoredOrders.specs(in: paths)
         for workload in applied { specs[workload.spec.workload] = workload.spec }
         if let circle = Need.circle(among: specs.mapValues(\.needs)) {
             let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")
-            throw Complaint(
+            throw CommandError(
                 "\(way), so that none of them could ever start", fix: "take one of these needs out",
                 exitCode: 2)
         }
@@ -37,12 +37,12 @@ package struct AppliedNeeds {
                     let isService = applied.contains {
                         $0.spec.workload == need.workload && $0.compose != nil
                     }
-                    throw AppliedNeeds.complaint(
+                    throw AppliedNeeds.failure(
                         spec, need, "it has no health check",
                         "add \(isService ? "healthcheck: to it in" : "health: to") \(other.source)")
                 }
                 if need.condition == .completed, other.restart == .always {
-                    throw AppliedNeeds.complaint(
+                    throw AppliedNeeds.failure(
                         spec, need, "it is started again after each end",
                         "add restart: on-failure to \(other.source)")
                 }
@@ -59,9 +59,10 @@ package struct AppliedNeeds {
         return ImageStore(paths: paths).image(name) == nil
     }
 
-    private static func complaint(_ spec: WorkloadSpec, _ need: Need, _ why: String, _ fix: String)
-        -> Complaint
+    private static func failure(_ spec: WorkloadSpec, _ need: Need, _ why: String, _ fix: String)
+        -> CommandError
     {
-        Complaint("\(spec.source): \(spec.workload) waits \(need.wording), and \(why)", fix: fix, exitCode: 2)
+        CommandError(
+            "\(spec.source): \(spec.workload) waits \(need.wording), and \(why)", fix: fix, exitCode: 2)
     }
 }

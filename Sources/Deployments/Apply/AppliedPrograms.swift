@@ -14,13 +14,13 @@ package struct AppliedPrograms {
     package let path: String
     /// As its user called it, where that is a link.
     package var name: String?
-    /// The folder that the file lies in.
-    package let folder: String
+    /// The directory that the file lies in.
+    package let directory: String
 
-    package init(path: String, name: String? = nil, folder: String) {
+    package init(path: String, name: String? = nil, directory: String) {
         self.path = path
         self.name = name
-        self.folder = folder
+        self.directory = directory
     }
 
     /// Nil where the file is none of those.
@@ -34,7 +34,7 @@ package struct AppliedPrograms {
                 let unit = String(
                     path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...])
                 let program = try ServiceReader.read(
-                    text, unit: unit, folder: folder, host: AppliedPrograms.host(), holder: holder)
+                    text, unit: unit, directory: directory, host: AppliedPrograms.host(), holder: holder)
                 return [try workload(program, namespace: "default")]
             }
             if InitScript.isOne(text) {
@@ -45,8 +45,9 @@ package struct AppliedPrograms {
                 try refuseNameless(text)
                 return nil
             }
-            let programs = try Procfile.read(try ComposeFolder.text(path) ?? text, variables: try variables())
-            let name = folder.split(separator: "/").last.map(String.init) ?? "default"
+            let programs = try Procfile.read(
+                try ComposeDirectory.text(path) ?? text, variables: try variables())
+            let name = directory.split(separator: "/").last.map(String.init) ?? "default"
             return try programs.map { try workload($0, namespace: ProgramName.label(name)) }
         } catch let note as FileNote {
             throw ConfigurationFailure(
@@ -67,9 +68,9 @@ package struct AppliedPrograms {
             fix: "call it Procfile, or Procfile.NAME, if a shell is to run them")
     }
 
-    /// Of the folder's `.env`.
+    /// Of the directory's `.env`.
     private func variables() throws -> [String] {
-        try ComposeFolder.text(folder + "/.env").map(VariablesFile.read) ?? []
+        try ComposeDirectory.text(directory + "/.env").map(VariablesFile.read) ?? []
     }
 
     private static func host() -> HostFacts {
@@ -108,9 +109,9 @@ package struct AppliedPrograms {
         if let contradiction = configuration.contradictions().first {
             throw FileNote(1, contradiction.error.what, fix: contradiction.error.fix)
         }
-        var workload = AppliedWorkload(configuration, source: path, folder: program.folder ?? folder)
+        var workload = AppliedWorkload(configuration, source: path, directory: program.directory ?? directory)
         workload.spec.environment = program.environment
-        workload.spec.patience = program.patience
+        workload.spec.stopTimeout = program.timeout
         workload.spec.preparation = program.preparation
         workload.notes = program.notes.map { ConfigurationProblem(file: $0.file, line: $0.line, $0.error) }
         return workload

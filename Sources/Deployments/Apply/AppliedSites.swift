@@ -11,39 +11,42 @@ import Sites
 import Workloads
 
 package enum AppliedSites {
-    private static let patienceMilliseconds = 60_000
+    private static let timeoutMilliseconds = 60_000
     /// The agent looks again within this time, and may find a problem mended.
     private static let graceMilliseconds = 4_000
 
     /// Gives each site its port, files and password hashes, and lets `mesh/sites` call the workloads.
-    package static func complete(_ applied: [AppliedWorkload], _ place: MeshDirectories) throws
+    package static func complete(_ applied: [AppliedWorkload], _ directories: MeshDirectories) throws
         -> [AppliedWorkload]
     {
         var workloads = applied
         var routes: [SitePlan.Route] = []
-        for (index, workload) in applied.enumerated() where !workload.spec.place.sites.isEmpty {
-            let sites = try workload.spec.place.sites.compactMap { site -> Site? in
-                do { return try completed(site, of: workload, place.paths) } catch {
-                    let complaint = Complaint(error)
-                    try refuse(workload, "the site \(site.names[0]): \(complaint.what)", fix: complaint.fix)
+        for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
+            let sites = try workload.spec.placement.sites.compactMap { site -> Site? in
+                do { return try completed(site, of: workload, directories.paths) } catch {
+                    let failure = CommandError(error)
+                    try refuse(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
                     return site.isGuarded ? site.closed : nil
                 }
             }
-            workloads[index].spec.place.sites = sites
+            workloads[index].spec.placement.sites = sites
             routes += sites.map { SitePlan.Route(workload: workload.spec.workload, scope: .host, site: $0) }
         }
         guard !routes.isEmpty else { return workloads }
         let names = Set(applied.map(\.spec.workload))
-        let standing = try RunnerClient.ofKept(place).map { try SitePlan.standing($0).routes } ?? []
+        let standing =
+            try RunnerClient.connectIfWorkloadsExist(directories).map { try SitePlan.standing($0).routes }
+            ?? []
         routes = standing.filter { !names.contains($0.workload) } + routes
         for conflict in SitePlan(routes).conflicts {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
                 continue
             }
-            try refuse(workloads[index], conflict.complaint.what, fix: conflict.complaint.fix)
+            try refuse(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
             // Its order would take the name from the other one, if its own name comes first.
             if !names.contains(conflict.other) {
-                workloads[index].spec.place.sites = workloads[index].spec.place.sites.compactMap { site in
+                workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
+                    site in
                     site != conflict.site ? site : site.isGuarded ? site.closed : nil
                 }
             }
@@ -59,9 +62,9 @@ package enum AppliedSites {
     }
 
     private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
-        let complaint = Complaint("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
-        guard workload.hasIngress else { throw complaint }
-        Notices.send("note: a rule of an Ingress isn't served: \(complaint)\n")
+        let failure = CommandError("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
+        guard workload.hasIngress else { throw failure }
+        Notices.send("note: a rule of an Ingress isn't served: \(failure)\n")
     }
 
     private static func completed(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
@@ -72,17 +75,17 @@ package enum AppliedSites {
         site.passwords = try site.passwords.map { try SitePassword.hashed($0, for: workload.spec.workload) }
         let source = workload.compose?.file ?? workload.spec.source
         for (key, path) in site.files where site.contents[key] == nil {
-            let folder = source.lastIndex(of: "/").map { source[...$0] } ?? ""
-            let bytes = try FileContent.read(path.hasPrefix("/") ? path : folder + path, atMost: 65_537)
+            let directory = source.lastIndex(of: "/").map { source[...$0] } ?? ""
+            let bytes = try FileContent.read(path.hasPrefix("/") ? path : directory + path, atMost: 65_537)
             guard bytes.count <= 65_536 else {
-                throw Complaint("\(path) has more than 64 KiB", fix: "name a PEM file")
+                throw CommandError("\(path) has more than 64 KiB", fix: "name a PEM file")
             }
             // Editors add a byte order mark, and Windows other line ends.
             site.contents[key] = String(decoding: bytes.filter { $0 != 13 && $0 < 128 }, as: UTF8.self)
         }
         for key in ["certificate", "trust"]
         where site.contents[key].map({ CertificateFacts(pem: $0) == nil }) == true {
-            throw Complaint("\(site.files[key] ?? key) holds no certificate", fix: "name a PEM file")
+            throw CommandError("\(site.files[key] ?? key) holds no certificate", fix: "name a PEM file")
         }
         try checkOwnCertificate(of: site, paths)
         return site
@@ -93,13 +96,14 @@ package enum AppliedSites {
         guard let certificate = site.contents["certificate"], let key = site.contents["key"],
             let facts = CertificateFacts(pem: certificate)
         else { return }
-        let (file, keyFile) = (site.files["certificate"] ?? "", site.files["key"] ?? "")
+        let file = site.files["certificate"] ?? ""
+        let keyFile = site.files["key"] ?? ""
         if let name = site.names.first(where: { !facts.covers($0) }) {
-            throw Complaint(
+            throw CommandError(
                 "\(file) is for \(facts.names.isEmpty ? "no name" : facts.names.prefix(5).joined(separator: ", ")), not for \(name)",
                 fix: "name another file, with the site's own certificate first")
         }
-        let scratch = try ScratchFolder(paths)
+        let scratch = try ScratchDirectory(paths)
         let wanted = try SiteTool.openSSL([
             "x509", "-pubkey", "-noout", "-in", try scratch.write(certificate, to: "certificate"),
         ])
@@ -107,7 +111,7 @@ package enum AppliedSites {
             "pkey", "-pubout", "-passin", "pass:", "-in", try scratch.write(key, to: "key"),
         ])
         guard found == wanted else {
-            throw Complaint(
+            throw CommandError(
                 "\(keyFile) isn't the key of \(file)", fix: "name its key, as PEM and without a passphrase")
         }
     }
@@ -134,7 +138,7 @@ package enum AppliedSites {
             return 80
         }
         guard let only = ports.first, ports.count == 1 else {
-            throw Complaint(
+            throw CommandError(
                 ports.isEmpty
                     ? "the program's port isn't known"
                     : "the program has the ports \(ports.sorted().map { "\($0)" }.joined(separator: ", "))",
@@ -151,14 +155,14 @@ package enum AppliedSites {
     )
         throws
     {
-        let names = Set(workloads.filter { !$0.spec.place.sites.isEmpty }.map(\.spec.workload))
+        let names = Set(workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload))
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
         let lenient = Set(workloads.filter(\.hasIngress).map(\.spec.workload))
         var report = try SiteReport(runner)
         try report.request(
             report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },
             isForced: false)
-        let rows = try report.wait(grace: graceMilliseconds, patience: patienceMilliseconds) {
+        let rows = try report.wait(grace: graceMilliseconds, timeout: timeoutMilliseconds) {
             names.contains($0.route.workload)
         }
         for (workload, rows) in Dictionary(grouping: rows, by: \.route.workload).sorted(by: {
@@ -211,7 +215,7 @@ enum SitePassword {
         if password.hasPrefix("$2"), password.utf8.count == 60 { return entry }
         guard !["$2a$", "$2b$", "$2y$", "$apr1$", "$5$", "$6$", "{SHA}"].contains(where: password.hasPrefix)
         else {
-            throw Complaint(
+            throw CommandError(
                 "the password of \(user) is a hash, but no whole one of bcrypt",
                 fix: "write the password itself, or the line of htpasswd -nB; compose needs $$ for each $")
         }
@@ -222,7 +226,7 @@ enum SitePassword {
             let hash = unsafeBitCast(hashing, to: Hashing.self)(password, salt).map({ String(cString: $0) }),
             hash.hasPrefix("$2b$")
         else {
-            throw Complaint(
+            throw CommandError(
                 "libcrypt makes no bcrypt hashes here", fix: "write the result of caddy hash-password")
         }
         return "\(user):\(hash)"

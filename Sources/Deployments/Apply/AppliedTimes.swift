@@ -11,35 +11,38 @@ package enum AppliedTimes {
 
     /// Refuses one of a time zone that nobody here knows, which the C library would take for UTC.
     static func refuseUnknownZone(of configuration: WorkloadConfiguration, in source: String)
-        throws(Complaint)
+        throws(CommandError)
     {
         guard let trouble = trouble(of: configuration) else { return }
-        throw Complaint(
+        throw CommandError(
             "\(source): \(configuration.workload): \(trouble.what)", fix: trouble.fix, exitCode: 2)
     }
 
     /// What is wrong with its time zone on this host; nil where nothing is.
     package static func trouble(of configuration: WorkloadConfiguration) -> ConfigurationError? {
-        let named = [configuration.schedule.zone, configuration.place.update.zone].compactMap { $0 }
+        let named = [configuration.schedule.zone, configuration.placement.update.zone].compactMap { $0 }
         guard
-            let zone = named.first(where: { $0 != "UTC" && FileStatus("\(zones)/\($0)")?.isFolder != false })
+            let zone = named.first(where: {
+                $0 != "UTC" && FileStatus("\(zones)/\($0)")?.isDirectory != false
+            })
         else { return nil }
         let parts = zone.split(separator: "/")
-        let folder = parts.count > 1 ? "/\(parts[0])" : ""
-        let known = entries(of: zones + folder)
+        let directory = parts.count > 1 ? "/\(parts[0])" : ""
+        let known = entries(of: zones + directory)
         let near = Spelling.nearest(to: String(parts[parts.count - 1]), among: known)
         return ConfigurationError(
             "the time zone \(zone) isn't known here",
-            fix: near.map { "did you mean \(folder.dropFirst())\(folder.isEmpty ? "" : "/")\($0)?" }
+            fix: near.map { "did you mean \(directory.dropFirst())\(directory.isEmpty ? "" : "/")\($0)?" }
                 ?? (known.isEmpty && entries(of: zones).isEmpty
                     ? "install tzdata, or write UTC"
                     : "write a name such as Europe/Berlin; \(zones) has them all"))
     }
 
     /// What `mesh apply` says of one that has a schedule; nil for one that just runs.
-    static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(Complaint) -> String? {
+    static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(CommandError) -> String? {
         guard spec.schedule.isSet else { return nil }
         let kept = try runner.list().first { $0.workload == spec.workload }
-        return Amount.span(until: kept?.nextRun).map { "runs next in \($0)" } ?? "is applied, and never runs"
+        return Amount.duration(until: kept?.nextRun).map { "runs next in \($0)" }
+            ?? "is applied, and never runs"
     }
 }

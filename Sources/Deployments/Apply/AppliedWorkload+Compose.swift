@@ -13,7 +13,7 @@ extension AppliedWorkload {
     ///   - name: what the file calls it, for a message.
     ///   - way: how its settings can be shortened.
     init(
-        _ workload: ComposeWorkload, called name: String, source: String, folder: String, way: String
+        _ workload: ComposeWorkload, called name: String, source: String, directory: String, way: String
     ) throws(ConfigurationFailure) {
         let count = YAMLText.file(workload.configuration).utf8.count
         guard count <= Limits.configurationBytesMaximum else {
@@ -25,12 +25,13 @@ extension AppliedWorkload {
                         fix: "keep them within \(Limits.configurationBytesMaximum)\(way)")
                 ])
         }
-        self.init(workload.configuration, source: source, folder: folder)
+        self.init(workload.configuration, source: source, directory: directory)
         spec.preparation.limits = workload.limits
         generatedVolumes = Set(workload.files.map(\.name))
         spec.labels = workload.labels
         spec.networks = workload.networks
-        if let patience = workload.patience { spec.patience = patience }
-        (compose, isUnchecked) = (workload, workload.isUnchecked)
+        if let timeout = workload.stopTimeout { spec.stopTimeout = timeout }
+        compose = workload
+        isUnchecked = workload.isUnchecked
     }
 }

@@ -12,29 +12,29 @@ import Workloads
 
 package struct ComposeNeeds {
     package let paths: MeshPaths
-    /// Whether images are fetched and built anew that are here.
-    package let isAnew: Bool
-    /// Whether those that are built are built anew, and others left alone.
-    package var buildsAnew: Bool
+    /// Whether images are fetched and built again that are here.
+    package let isFresh: Bool
+    /// Whether those that are built are built again, and others left alone.
+    package var rebuilds: Bool
 
-    package init(paths: MeshPaths, isAnew: Bool, buildsAnew: Bool = false) {
+    package init(paths: MeshPaths, isFresh: Bool, rebuilds: Bool = false) {
         self.paths = paths
-        self.isAnew = isAnew
-        self.buildsAnew = buildsAnew
+        self.isFresh = isFresh
+        self.rebuilds = rebuilds
     }
 
     /// - Parameter project: all services, whose images these may begin with.
     package func complete(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
-        throws(Complaint)
+        throws(CommandError)
     {
         // With --pull, a workload's own image is fetched below.
-        let followed = workloads.filter { !isAnew || $0.configuration.image.name.isEmpty }
+        let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).follow(followed.flatMap { $0.compose?.followedImages ?? [] })
         let services = workloads.compactMap(\.compose).flatMap(\.services)
         var builds = ImageBuilds(
             (project ?? workloads).compactMap(\.compose).flatMap(\.services), paths: paths,
-            isAnew: isAnew || buildsAnew,
-            pulls: isAnew)
+            isFresh: isFresh || rebuilds,
+            pulls: isFresh)
         let wanted =
             workloads.filter { $0.compose == nil }.map { ($0.configuration.image.name, .whenMissing) }
             + services.map { ($0.configuration.image.name, $0.pulling) }
@@ -51,24 +51,24 @@ package struct ComposeNeeds {
             for file in workload.files { try keep(file, of: workload.configuration.workload.namespace) }
         }
         try SharedVolumes.adopt(workloads, in: paths)
-        BindFolders.make(workloads, in: paths)
+        BindDirectories.make(workloads, in: paths)
     }
 
     // MARK: Images
 
     /// Where more is asked for than that there is one.
-    private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.Pulling) throws(Complaint) {
+    private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.Pulling) throws(CommandError) {
         let store = ImageStore(paths: paths)
         if pulling == .never {
             guard store.image(name) == nil else { return }
-            throw Complaint(
+            throw CommandError(
                 "the image \(name.familiar) isn't here, and pull_policy: never keeps it from being fetched",
                 fix: "mesh image pull \(name.familiar), or mesh image import FILE")
         }
-        if isAnew || pulling == .always {
-            do throws(Complaint) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
+        if isFresh || pulling == .always {
+            do throws(CommandError) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
                 // A file's habit is no reason to stay down while a registry is away.
-                guard !isAnew, store.image(name) != nil else { throw error }
+                guard !isFresh, store.image(name) != nil else { throw error }
                 store.warnOfStale(name, error)
             }
         }
@@ -77,30 +77,31 @@ package struct ComposeNeeds {
     // MARK: Files
 
     /// A volume that is one file.
-    private func keep(_ file: ComposeWorkload.KeptFile, of namespace: String) throws(Complaint) {
-        let place = paths.volumeFolder(file.name, of: namespace)
-        try PrivateFolder.make(FilePath.folder(of: place), in: paths)
+    private func keep(_ file: ComposeWorkload.ManagedFile, of namespace: String) throws(CommandError) {
+        let location = paths.volumeDirectory(file.name, of: namespace)
+        try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
         let content: [UInt8]
         switch file.content {
         case .text(let text): content = Array(text.utf8)
         case .copy(let path): content = try FileContent.read(path, atMost: 64 << 20)
         case .output(let command): content = try SecretSources.output(of: command)
         }
-        let draft = "\(place).\(getpid())"
+        let draft = "\(location).\(getpid())"
         try FileContent.write(content, to: draft)
-        guard Durable.sync(draft) else { throw DiskRoom.failure(place) }
+        guard Durable.sync(draft) else { throw DiskSpace.failure(location) }
         chmod(draft, mode_t(file.mode))
         if let owner = file.owner, owner != "0:0", let launcher = ProgramSearch.own("mesh-launch") {
             let run = try ToolRun.run([launcher, "--inside-ids", "chown", owner, draft])
             guard run.hasSucceeded else {
                 unlink(draft)
-                throw Complaint(
-                    "\(file.name) can't belong to \(owner): \(ImageTrouble.lastWords(run.complaints))",
+                throw CommandError(
+                    "\(file.name) can't belong to \(owner): \(ImageToolErrors.lastOutput(run.errorOutput))",
                     fix: "take uid and gid out, or have subordinate ids set aside (usermod --add-subuids)")
             }
         }
-        guard Durable.rename(draft, to: place) else {
-            throw Complaint("\(place) can't be written: \(errorText(errno))", fix: "check its directory")
+        guard Durable.rename(draft, to: location) else {
+            throw CommandError(
+                "\(location) can't be written: \(errorText(errno))", fix: "check its directory")
         }
     }
 }

@@ -25,13 +25,13 @@ package struct Deployment {
 
         var subject: PlacementOrder.Subject { .run(spec, isStopped: false, turn: turn) }
         var name: WorkloadName { spec.workload }
-        var isDoor: Bool { IdentityPattern.meshOwn.matches(name) }
+        var isPortRelay: Bool { IdentityPattern.meshOwn.matches(name) }
     }
 
     package private(set) var notes: [String] = []
     private var steps: [Step] = []
-    /// Doors of ports that their workloads publish no more, or themselves.
-    private var formerDoors: [(name: WorkloadName, scope: OrderScope)] = []
+    /// Port relays to remove.
+    private var formerPortRelays: [(name: WorkloadName, scope: OrderScope)] = []
     /// None in a trial where nothing is kept yet.
     private var hosts: [OrderScope: DomainHosts] = [:]
     private let trustDomain: String?
@@ -42,16 +42,18 @@ package struct Deployment {
     package var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
 
     /// - Parameters:
-    ///   - isTrial: nothing is started or changed for it.
-    ///   - hasGuests: others were just invited, and will take part.
+    ///   - isDryRun: nothing is started or changed for it.
+    ///   - hasPendingInvites: others were just invited, and will take part.
     package init(
-        _ workloads: [AppliedWorkload], _ place: MeshDirectories, trustDomain: String?, isTrial: Bool,
-        hasGuests: Bool
+        _ workloads: [AppliedWorkload], _ directories: MeshDirectories, trustDomain: String?, isDryRun: Bool,
+        hasPendingInvites: Bool
     ) throws {
         self.trustDomain = trustDomain
-        if let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place) {
+        if let runner = isDryRun
+            ? try RunnerClient.connectIfWorkloadsExist(directories) : try RunnerClient.started(directories)
+        {
             hosts[.host] = DomainHosts(own: runner)
-            hosts[.domain] = try DomainHosts(runner, begins: !isTrial, hasGuests: hasGuests)
+            hosts[.domain] = try DomainHosts(runner, begins: !isDryRun, hasPendingInvites: hasPendingInvites)
         }
         // `OwnedNames` has refused the others, where the domain has them.
         let names = workloads.map(\.spec.workload)
@@ -63,42 +65,43 @@ package struct Deployment {
             try domain.waitForNewHosts()
             if let note = try SealChecks.note(of: operated, domain) { notes.append(note) }
             let needed = workloads.filter { operated.contains($0.spec.workload) }.flatMap(\.spec.needs)
-            let sharing = try Sharing(operated.union(needed.map(\.workload)), with: domain)
+            let sharing = try WorkloadSharing(operated.union(needed.map(\.workload)), with: domain)
             if let name = sharing.doubles.first(where: operated.contains) {
-                throw Complaint(
+                throw CommandError(
                     "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
                     fix: "end the one here first: mesh rm \(name)")
             }
-            if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
+            if isDryRun { shared = sharing.subjects } else { try sharing.carryOut() }
         }
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
         var homes = VolumeHomes(
             standing: try hosts[.domain]?.placed().works ?? [], applied: workloads.map(\.dataVolumes))
-        var keys = BackupKeyChoice(applied: workloads.map(\.spec), place.paths)
+        var keys = BackupKeyChoice(applied: workloads.map(\.spec), directories.paths)
         for var workload in Need.sorted(workloads, by: \.spec) {
             let name = workload.spec.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
             let standing = try hosts[scope]?.order(of: name)?.spec ?? hosts[.host]?.order(of: name)?.spec
-            if let standing { noteCoveredVolumes(of: standing, by: workload, place.paths) }
-            try keys.settle(&workload.spec, after: standing, isTrial: isTrial)
-            let parts = AppliedPlaces.parts(of: workload, after: standing, in: scope, place.paths)
+            if let standing { noteCoveredVolumes(of: standing, by: workload, directories.paths) }
+            try keys.settle(&workload.spec, after: standing, isDryRun: isDryRun)
+            let parts = AppliedPlacement.parts(of: workload, after: standing, in: scope, directories.paths)
             for part in parts {
                 let former =
                     try shared[part.spec.workload] ?? hosts[scope]?.order(of: part.spec.workload)?.subject
                 steps.append(try step(part, after: former, in: scope, &homes))
             }
-            // Beside a gateway a former door is passed over, and is there for a way back.
+            // The gateway replaces the old port relay. Keep the relay's order for a rollback.
             if parts.count == 1, parts[0].spec.published.isEmpty,
-                try hosts[scope]?.order(of: name.door)?.spec != nil
+                try hosts[scope]?.order(of: name.portRelay)?.spec != nil
             {
-                formerDoors.append((name.door, scope))
+                formerPortRelays.append((name.portRelay, scope))
             }
         }
     }
 
     /// Standing orders with newer images.
     package init(updating specs: [WorkloadSpec], _ domain: DomainHosts) throws {
-        (trustDomain, hosts[.host]) = (nil, DomainHosts(own: domain.runner))
+        trustDomain = nil
+        hosts[.host] = DomainHosts(own: domain.runner)
         hosts[domain.scope] = domain
         for spec in Need.sorted(specs, by: { $0 }) {
             guard case .run(let old, false, let turn)? = try domain.order(of: spec.workload)?.subject else {
@@ -146,7 +149,9 @@ package struct Deployment {
         var workload = applied
         var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
         if case .run(let spec, let stopped, let last)? = former {
-            (old, isStopped, turn) = (spec, stopped, last)
+            old = spec
+            isStopped = stopped
+            turn = last
         }
         if scope == .domain, let domain = hosts[.domain] {
             try ExclusiveHome.settle(&workload.spec, former: old, &homes, domain)
@@ -158,8 +163,8 @@ package struct Deployment {
         if scope == .domain, change.needsStart { spec = try spec.salted() }
         var step = Step(
             scope: scope, spec: spec, turn: turn, change: change,
-            isSame: change == .none && !isStopped && !isOrphan && old?.place == workload.spec.place)
-        if let old, change.needsStart, !step.isDoor { step.fallback = try fallback(of: step, to: old) }
+            isSame: change == .none && !isStopped && !isOrphan && old?.placement == workload.spec.placement)
+        if let old, change.needsStart, !step.isPortRelay { step.fallback = try fallback(of: step, to: old) }
         return step
     }
 
@@ -174,7 +179,7 @@ package struct Deployment {
             })
         else { return nil }
         var old = former
-        old.place.home = step.spec.place.home
+        old.placement.home = step.spec.placement.home
         // The name leads to the new image. A domain's orders pin theirs in any case.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let store = ImageStore(paths: hosts.runner.paths)
@@ -200,17 +205,17 @@ package struct Deployment {
     // MARK: Carrying it out
 
     package func carryOut(_ outcomes: inout ManagedOutcomes) throws {
-        for (door, scope) in formerDoors { try hosts[scope]?.send(.remove(door)) }
-        for (door, scope) in formerDoors { try hosts[scope]?.waitUntilEnded([door]) }
-        // A door begins once its workload has let go of the port.
-        for part in [steps.filter { !$0.isDoor }, steps.filter(\.isDoor)] {
+        for (portRelay, scope) in formerPortRelays { try hosts[scope]?.send(.remove(portRelay)) }
+        for (portRelay, scope) in formerPortRelays { try hosts[scope]?.waitUntilEnded([portRelay]) }
+        // A port relay begins once its workload has let go of the port.
+        for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             let before = try processes()
             // This host's own runner also starts again what has ended.
             for step in part where !step.isSame || step.scope == .host {
                 try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
             }
-            // Beside a gateway a door runs on hosts of earlier releases alone, which aren't waited for.
-            let replaced = steps.filter { !$0.spec.published.isEmpty }.map(\.name.door)
+            // Beside a gateway a port relay runs on hosts of earlier releases alone, which aren't waited for.
+            let replaced = steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay)
             for step in part where !replaced.contains(step.name) {
                 if let hosts = hosts[step.scope] {
                     try report(step, hosts, before[step.name] ?? [], &outcomes)
@@ -220,7 +225,7 @@ package struct Deployment {
     }
 
     /// The launches that run on this host.
-    private func processes() throws(Complaint) -> [WorkloadName: Set<Int32>] {
+    private func processes() throws(CommandError) -> [WorkloadName: Set<Int32>] {
         var processes: [WorkloadName: Set<Int32>] = [:]
         for kept in try hosts[.host]?.runner.list() ?? [] where kept.state == .running {
             processes[kept.workload, default: []].insert(kept.process)
@@ -233,7 +238,8 @@ package struct Deployment {
     ) throws {
         let outcome = try wait(for: step, hosts)
         guard case .runs(let instances) = outcome else {
-            let waits = step.spec.place.home.isEmpty ? nil : try WaitingWork.all(hosts, of: step.name).first
+            let waits =
+                step.spec.placement.home.isEmpty ? nil : try PendingWorkload.all(hosts, of: step.name).first
             guard let waits, !waits.advice.isEmpty else { return outcomes.add(step.name, outcome, hosts) }
             return outcomes.fail(
                 step.name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
@@ -267,8 +273,8 @@ package struct Deployment {
         case .live(let keys) where goesOn, .kept(let keys) where goesOn:
             outcomes.add(step.name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
         default:
-            let isAnew = !before.isEmpty && !instances.isEmpty
-            outcomes.add(step.name, outcome, hosts, prefix: isAnew ? "was restarted, and " : "")
+            let isFresh = !before.isEmpty && !instances.isEmpty
+            outcomes.add(step.name, outcome, hosts, prefix: isFresh ? "was restarted, and " : "")
         }
     }
 
@@ -281,7 +287,7 @@ package struct Deployment {
         let version = step.isSame && step.scope == .domain ? nil : spec.version(turn: step.turn)
         while true {
             let outcome = try hosts.waitUntilPlaced(step.name, version: version, isChange: isChange)
-            let home = spec.place.home
+            let home = spec.placement.home
             guard case .failed = outcome, step.change == .new, !home.isEmpty,
                 try hosts.view().answers(to: step.name).contains(where: {
                     $0.host == home && $0.verdict == .refuses
@@ -291,7 +297,7 @@ package struct Deployment {
             guard let next = try? ExclusiveHome.choose(for: spec, hosts, but: refused),
                 !refused.contains(next)
             else { return outcome }
-            spec.place.home = next
+            spec.placement.home = next
             try hosts.send(.run(spec, isStopped: false, turn: step.turn))
         }
     }

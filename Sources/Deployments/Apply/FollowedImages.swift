@@ -17,13 +17,13 @@ extension ImageStore {
     /// Fetches them again. Where a registry is away, the image that is here stays.
     func follow(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) }) where isFetched(name) {
-            do throws(Complaint) { _ = try bring(ImageSource(of: name), as: name) } catch {
+            do throws(CommandError) { _ = try bring(ImageSource(of: name), as: name) } catch {
                 warnOfStale(name, error)
             }
         }
     }
 
-    func warnOfStale(_ name: ImageName, _ error: Complaint) {
+    func warnOfStale(_ name: ImageName, _ error: CommandError) {
         Notices.send(
             "mesh: \(name.familiar) can't be fetched again, and the one that is here is used: \(error.what)\n"
         )

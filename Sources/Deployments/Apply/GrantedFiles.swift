@@ -1,4 +1,4 @@
-// The content of a service's secrets and configs as a part of its spec, so that a change of it starts the service anew.
+// The content of a service's secrets and configs as a part of its spec, so that a change of it starts the service again.
 
 import Applications
 import Glibc
@@ -36,7 +36,7 @@ package enum GrantedFiles {
                     }
                 lines.append("\(wanted ?? "") \(file.owner ?? "") \(file.mode)")
                 let written = hash(
-                    ofFile: paths.volumeFolder(file.name, of: service.configuration.workload.namespace))
+                    ofFile: paths.volumeDirectory(file.name, of: service.configuration.workload.namespace))
                 if let written, written != wanted { workloads[index].hasStaleFiles = true }
             }
             let mark = SHA256.hash(Array(lines.joined(separator: "\n").utf8)).prefix(8).hex
@@ -50,12 +50,12 @@ package enum GrantedFiles {
             (spec.typed?.images ?? []).flatMap(\.volumes).compactMap { volume in
                 guard case .named(let name) = volume.source, name.hasPrefix("secrets."), volume.isReadOnly
                 else { return nil }
-                return paths.volumeFolder(name, of: spec.workload.namespace)
+                return paths.volumeDirectory(name, of: spec.workload.namespace)
             }
         }
         let former = Set(specs.flatMap(places))
         guard !former.isEmpty else { return }
-        // A folder of such a name is somebody's data, and stays.
+        // A directory of such a name is somebody's data, and stays.
         for place in former.subtracting(StoredOrders.specs(in: paths).values.flatMap(places)) {
             unlink(place)
         }

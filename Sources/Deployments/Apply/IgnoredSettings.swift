@@ -25,14 +25,14 @@ package enum IgnoredSettings {
             var spec = workload.spec
             // On a lone host generated volumes tie services together, too.
             spec.volumes = isInDomain ? workload.dataVolumes : workload.configuration.namedVolumes()
-            spec.place.home = ""
+            spec.placement.home = ""
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }.filter { !$0.spec.volumes.isEmpty }
-        guard members.count(where: { $0.spec.place.data.backup != nil }) > 1 else { return gaps }
+        guard members.count(where: { $0.spec.placement.data.backup != nil }) > 1 else { return gaps }
         for group in VolumeGroup.all(of: members) {
             let passwords = Set(group.backups.map(\.password)).subtracting([""])
             guard Set(group.backups.map(\.repository)).count > 1 || passwords.count > 1 else { continue }
-            let names = group.members.filter { $0.spec.place.data.backup != nil }.map(\.spec.workload)
+            let names = group.members.filter { $0.spec.placement.data.backup != nil }.map(\.spec.workload)
                 .sorted()
             gaps[names[0], default: []].append(
                 ConfigurationError(
@@ -46,7 +46,8 @@ package enum IgnoredSettings {
     private static func gaps(of workload: AppliedWorkload, _ isInDomain: Bool, _ paths: MeshPaths)
         -> [ConfigurationError]
     {
-        let (name, data) = (workload.spec.workload, workload.spec.place.data)
+        let name = workload.spec.workload
+        let data = workload.spec.placement.data
         let keys = [
             ("copies", data.copies > 1), ("backup", data.backup != nil), ("takeover", data.takesOver),
         ]
@@ -54,7 +55,7 @@ package enum IgnoredSettings {
         guard !keys.isEmpty else { return [] }
         let subject =
             "\(name): \(keys.joined(separator: " and ")) \(keys.count == 1 ? "has" : "have") no effect"
-        if isInDomain, workload.spec.place.count == .eachHost {
+        if isInDomain, workload.spec.placement.count == .eachHost {
             return [
                 ConfigurationError(
                     "\(subject) on a service that runs on each host",

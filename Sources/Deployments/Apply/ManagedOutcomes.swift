@@ -61,12 +61,12 @@ package struct ManagedOutcomes {
             ]))
     }
 
-    package func answer(json: Bool) -> Answer {
+    package func answer(json: Bool) -> CommandOutput {
         let exitCode: Int32 = failures.isEmpty ? 0 : 1
         return json
-            ? Answer(
+            ? CommandOutput(
                 text: "\(JSON.object([.init(key: "workloads", value: .list(members))] + alerts))\n",
                 exitCode: exitCode)
-            : Answer(text: lines.joined(), exitCode: exitCode, warning: failures.joined())
+            : CommandOutput(text: lines.joined(), exitCode: exitCode, warning: failures.joined())
     }
 }

@@ -34,9 +34,9 @@ package struct Outcomes {
             ]))
     }
 
-    package var answer: Answer {
+    package var answer: CommandOutput {
         isJSON
-            ? Answer(text: "\(JSON.object(["instances": .list(members)]))\n", exitCode: exitCode)
-            : Answer(text: lines.joined(), exitCode: exitCode, warning: failures.joined())
+            ? CommandOutput(text: "\(JSON.object(["instances": .list(members)]))\n", exitCode: exitCode)
+            : CommandOutput(text: lines.joined(), exitCode: exitCode, warning: failures.joined())
     }
 }

@@ -28,7 +28,7 @@ package struct SharedNetworks {
     /// For `mesh plan`: the callers from other projects.
     package private(set) var report = ""
 
-    init(_ plan: ComposePlan, in paths: MeshPaths) throws(Complaint) {
+    init(_ plan: ComposePlan, in paths: MeshPaths) throws(CommandError) {
         workloads = plan.workloads
         let specs = StoredOrders.specs(in: paths)
         let own = Dictionary(grouping: workloads.flatMap(\.networks), by: \.network)
@@ -38,9 +38,8 @@ package struct SharedNetworks {
                     own[theirs.network]?.contains(where: theirs.meets) == true
                 }
         }.sorted { $0.workload < $1.workload }
-        let (members, dormant) = (
-            others.map { Member(workload: $0.workload, networks: $0.networks) }, plan.dormantServices
-        )
+        let members = others.map { Member(workload: $0.workload, networks: $0.networks) }
+        let dormant = plan.dormantServices
         var table = Table(["WORKLOAD", "CALLER FROM ANOTHER PROJECT", "NETWORK", ""])
         var hasCallers = false
         for index in workloads.indices {
@@ -72,7 +71,7 @@ package struct SharedNetworks {
         _ dormant: [String: [WorkloadName]]
     ) {
         guard networks.contains(where: \.accepts) else { return }
-        // Room stays for the gateway and a door.
+        // Room stays for the gateway and a port relay.
         for caller in networks.flatMap({ dormant[$0.network] ?? [] })
         where configuration.accepts.count + 2 < Limits.configurationListMaximum {
             accept(caller, &configuration)
@@ -84,9 +83,10 @@ package struct SharedNetworks {
     @discardableResult
     private static func link(
         _ configuration: inout WorkloadConfiguration, _ networks: [NetworkMembership], with members: [Member]
-    ) throws(Complaint) -> [(WorkloadName, String)] {
+    ) throws(CommandError) -> [(WorkloadName, String)] {
         guard !members.isEmpty else { return [] }
-        let (own, before) = (configuration.workload, configuration)
+        let own = configuration.workload
+        let before = configuration
         let near = [own] + configuration.calls.map(\.target).filter { $0.namespace == own.namespace }
         var taken = Set(near.map(\.name) + configuration.names.map { MeshNames.dashed($0.name) })
         var callers: [(WorkloadName, String)] = []
@@ -109,7 +109,7 @@ package struct SharedNetworks {
             }
         }
         if configuration != before, let excess = configuration.contradictions().first {
-            throw Complaint(
+            throw CommandError(
                 "\(own) shares its networks with too many services: \(excess.error.what)",
                 fix: "divide them into several networks", exitCode: 2)
         }
@@ -123,8 +123,10 @@ extension SharedNetworks {
     /// Adds the links to this project's services.
     ///
     /// - Returns: a note for each workload that lacked them.
-    package func tell(_ place: MeshDirectories, isTrial: Bool) throws -> [String] {
-        guard !others.isEmpty, let runner = try RunnerClient.ofKept(place) else { return [] }
+    package func tell(_ directories: MeshDirectories, isDryRun: Bool) throws -> [String] {
+        guard !others.isEmpty, let runner = try RunnerClient.connectIfWorkloadsExist(directories) else {
+            return []
+        }
         let scopes = [DomainHosts(own: runner), try DomainHosts(runner)].compactMap { $0 }
         let members = workloads.map { Member(workload: $0.configuration.workload, networks: $0.networks) }
             .sorted { $0.workload < $1.workload }
@@ -147,8 +149,8 @@ extension SharedNetworks {
                 continue
             }
             notes.append(
-                "note: \(name) \(isTrial ? "would share" : "now shares") a network with this project")
-            if isTrial { continue }
+                "note: \(name) \(isDryRun ? "would share" : "now shares") a network with this project")
+            if isDryRun { continue }
             spec.statedLaunchVersion = spec.launchVersion
             (spec.compiled, spec.configuration) = (
                 after.encoded(), Array(YAMLText.file(after).utf8) + spec.saltLine

@@ -64,23 +64,24 @@ package enum SharedVolumes {
 
     /// Moves the data of a volume that was an instance's own to its name. A program that runs goes on writing to it, and
     /// a link in the former place serves the former version, should that come back.
-    static func adopt(_ workloads: [AppliedWorkload], in paths: MeshPaths) throws(Complaint) {
+    static func adopt(_ workloads: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
-            let place = paths.volumeFolder(volume.name, of: volume.owner.namespace)
-            let changes = paths.keptChangesFolder(volume.owner)
+            let location = paths.volumeDirectory(volume.name, of: volume.owner.namespace)
+            let changes = paths.managedChangesDirectory(volume.owner)
             let former = entries(of: changes).sorted().map {
                 MeshPaths.imageVolume(at: volume.target, in: "\(changes)/\($0)")
             }
-            .first { FileStatus($0, followsLink: false)?.isFolder == true }
-            guard let former, FileStatus(place) == nil else { continue }
-            try PrivateFolder.make(FilePath.folder(of: place), in: paths)
-            let moved = try InsideRun.run(["mv", "-T", "--", former, place])
+            .first { FileStatus($0, followsLink: false)?.isDirectory == true }
+            guard let former, FileStatus(location) == nil else { continue }
+            try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
+            let moved = try UserNamespaceRun.run(["mv", "-T", "--", former, location])
             guard moved.hasSucceeded else {
-                throw Complaint(
+                throw CommandError(
                     "\(volume.target) of \(volume.owner) can't become the volume \(volume.name): "
-                        + ImageTrouble.lastWords(moved.complaints), fix: "check whether the disk has room")
+                        + ImageToolErrors.lastOutput(moved.errorOutput),
+                    fix: "check whether the disk has room")
             }
-            symlink(place, former)
+            symlink(location, former)
         }
     }
 }

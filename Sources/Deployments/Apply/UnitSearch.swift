@@ -4,7 +4,7 @@ import HostSupport
 
 package enum UnitSearch {
     /// As systemd looks for them, but for its generators, whose units are only there while it runs.
-    private static let folders = [
+    private static let directories = [
         "/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system",
         "/usr/lib/systemd/system",
         "/lib/systemd/system", "/run/systemd/generator", "/run/systemd/generator.late",
@@ -14,9 +14,9 @@ package enum UnitSearch {
     package static func path(of name: String) -> String {
         guard name.hasSuffix(".service"), !name.contains("/"), FileStatus(name) == nil else { return name }
         let template = name.firstIndex(of: "@").map { String(name[...$0]) + ".service" } ?? name
-        for folder in folders {
-            let isThere = [name, template].contains { FileStatus("\(folder)/\($0)") != nil }
-            if isThere { return "\(folder)/\(name)" }
+        for directory in directories {
+            let isThere = [name, template].contains { FileStatus("\(directory)/\($0)") != nil }
+            if isThere { return "\(directory)/\(name)" }
         }
         // A package without a unit has a script.
         let script = "/etc/init.d/" + name.dropLast(".service".count)

@@ -1,4 +1,4 @@
-// buildah, for one build: in a folder of its own, and with docker's reading of short names.
+// buildah, for one build: in a directory of its own, and with docker's reading of short names.
 
 import Glibc
 import HostSupport
@@ -10,23 +10,23 @@ import Workloads
 
 struct Buildah {
     private let paths: MeshPaths
-    private let folder: String
+    private let directory: String
 
     /// - Parameter local: registries of this host, which may speak http.
-    init(in paths: MeshPaths, local: Set<String>) throws(Complaint) {
+    init(in paths: MeshPaths, local: Set<String>) throws(CommandError) {
         guard Buildah.isThere("buildah") else {
-            throw Complaint(
+            throw CommandError(
                 "build: needs buildah, which isn't installed",
                 fix: "as root: apt install buildah; or build the image elsewhere, and name it by image:")
         }
-        (self.paths, folder) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
-        // A build that was interrupted has left its folder, which may hold a secret and a whole image.
+        (self.paths, directory) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
+        // A build that was interrupted has left its directory, which may hold a secret and a whole image.
         for name in entries(of: paths.state + "/builds") {
             guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
             else { continue }
             _ = try? removeTree("\(paths.state)/builds/\(name)")
         }
-        try PrivateFolder.make(folder + "/empty", in: paths)
+        try PrivateDirectory.make(directory + "/empty", in: paths)
         _ = try file("registries.conf", Buildah.registries(local))
     }
 
@@ -52,35 +52,35 @@ struct Buildah {
     }
 
     /// Whether its own store has an image of that name, such as one that podman has built.
-    func has(_ name: String) throws(Complaint) -> Bool {
+    func has(_ name: String) throws(CommandError) -> Bool {
         Buildah.word(try run(["images", "--quiet", "--", name])) != nil
     }
 
-    func end() { _ = try? removeTree(folder) }
+    func end() { _ = try? removeTree(directory) }
 
     /// - Returns: its path.
-    func file(_ name: String, _ text: String) throws(Complaint) -> String {
-        try FileContent.write(Array(text.utf8), to: "\(folder)/\(name)")
-        return "\(folder)/\(name)"
+    func file(_ name: String, _ text: String) throws(CommandError) -> String {
+        try FileContent.write(Array(text.utf8), to: "\(directory)/\(name)")
+        return "\(directory)/\(name)"
     }
 
     /// Copies one of mesh's images into buildah's store.
     ///
     /// - Returns: its id there.
-    func take(_ image: StoredImage) throws(Complaint) -> String {
+    func take(_ image: StoredImage) throws(CommandError) -> String {
         // buildah names the image after its path, which mustn't have capitals or colons.
         let link = "mesh-base-\(image.hash.prefix(12))"
-        symlink("\(paths.imageLayoutsFolder)/\(image.hash)", "\(folder)/empty/\(link)")
+        symlink("\(paths.imageLayoutsDirectory)/\(image.hash)", "\(directory)/empty/\(link)")
         let pulled = try run(["pull", "--quiet", "oci:\(link)"])
         guard pulled.hasSucceeded, let id = Buildah.word(pulled) else {
-            throw Complaint(
-                "buildah can't take \(image.title): \(ImageTrouble.lastWords(pulled.complaints))",
+            throw CommandError(
+                "buildah can't take \(image.title): \(ImageToolErrors.lastOutput(pulled.errorOutput))",
                 fix: "see whether buildah info works for this user, and whether the disk has room")
         }
         return id
     }
 
-    func build(_ context: String, _ options: [String], as name: ImageName) throws(Complaint) -> ToolRun {
+    func build(_ context: String, _ options: [String], as name: ImageName) throws(CommandError) -> ToolRun {
         let former = try id(of: name)
         var words = ["build", "--layers", "--force-rm", "--format", "docker", "--tag", tag(name)] + options
         // RUN lines need a runtime for containers otherwise.
@@ -90,22 +90,22 @@ struct Buildah {
         return built
     }
 
-    func export(_ name: ImageName) throws(Complaint) -> ImageSource {
-        let pushed = try run(["push", "--format", "v2s2", tag(name), "dir:\(folder)/image"])
+    func export(_ name: ImageName) throws(CommandError) -> ImageSource {
+        let pushed = try run(["push", "--format", "v2s2", tag(name), "dir:\(directory)/image"])
         guard pushed.hasSucceeded else {
-            throw Complaint(
-                "\(name.familiar) was built, and can't be taken over: \(ImageTrouble.lastWords(pushed.complaints))",
+            throw CommandError(
+                "\(name.familiar) was built, and can't be taken over: \(ImageToolErrors.lastOutput(pushed.errorOutput))",
                 fix: "check whether the disk has room")
         }
-        return ImageSource(place: "dir:\(folder)/image", title: name.familiar)
+        return ImageSource(reference: "dir:\(directory)/image", title: name.familiar)
     }
 
-    /// Of this state folder alone, since several may share one store.
+    /// Of this state directory alone, since several may share one store.
     private func tag(_ name: ImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.full)".utf8)).prefix(8).hex
     }
 
-    private func id(of name: ImageName) throws(Complaint) -> String? {
+    private func id(of name: ImageName) throws(CommandError) -> String? {
         Buildah.word(try run(["images", "--quiet", tag(name)]))
     }
 
@@ -114,12 +114,12 @@ struct Buildah {
             String.init)
     }
 
-    /// buildah looks for a Dockerfile in its caller's folder first.
-    private func run(_ words: [String], isShown: Bool = false) throws(Complaint) -> ToolRun {
+    /// buildah looks for a Dockerfile in its caller's directory first.
+    private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ToolRun {
         try ToolRun.run(
             [
-                "env", "--chdir", folder + "/empty", "buildah", "--registries-conf",
-                folder + "/registries.conf",
+                "env", "--chdir", directory + "/empty", "buildah", "--registries-conf",
+                directory + "/registries.conf",
             ]
                 + words,
             isShown: isShown)
@@ -127,6 +127,6 @@ struct Buildah {
 
     private static func isThere(_ program: String) -> Bool {
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
-        return ProgramSearch.find(program, folder: "/", searchPath: path) != nil
+        return ProgramSearch.find(program, directory: "/", searchPath: path) != nil
     }
 }

@@ -17,28 +17,31 @@ struct ImageBuilds {
     private var open: [ImageName: ComposeWorkload] = [:]
     private let names: Set<ImageName>
     private let store: ImageStore
-    private let isAnew: Bool
+    private let isFresh: Bool
     private let pulls: Bool
 
     /// - Parameters:
-    ///   - isAnew: images that are here are built, too.
-    ///   - pulls: base images are fetched anew.
-    init(_ services: [ComposeWorkload], paths: MeshPaths, isAnew: Bool, pulls: Bool) {
+    ///   - isFresh: images that are here are built, too.
+    ///   - pulls: base images are fetched again.
+    init(_ services: [ComposeWorkload], paths: MeshPaths, isFresh: Bool, pulls: Bool) {
         for service in services.reversed() where service.build != nil {
             if let name = try? ImageName(parsing: service.configuration.image.name) { open[name] = service }
         }
-        (names, store, self.isAnew, self.pulls) = (Set(open.keys), ImageStore(paths: paths), isAnew, pulls)
+        names = Set(open.keys)
+        store = ImageStore(paths: paths)
+        self.isFresh = isFresh
+        self.pulls = pulls
     }
 
     func makes(_ name: ImageName) -> Bool { names.contains(name) }
 
     /// Each at most once.
-    mutating func build(_ name: ImageName) throws(Complaint) {
+    mutating func build(_ name: ImageName) throws(CommandError) {
         guard let service = open.removeValue(forKey: name), let order = service.build,
-            isAnew || service.pulling == .builds || store.image(name) == nil
+            isFresh || service.pulling == .builds || store.image(name) == nil
         else { return }
-        let place = "\(service.file):\(order.line): \(service.service)"
-        let path = try ImageBuilds.dockerfilePath(order, place)
+        let location = "\(service.file):\(order.line): \(service.service)"
+        let path = try ImageBuilds.dockerfilePath(order, location)
         var bytes = order.inline.map { Array($0.utf8) }
         if let path { bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum) }
         let dockerfile = bytes.map { Dockerfile($0, arguments: order.arguments) }
@@ -60,10 +63,10 @@ struct ImageBuilds {
         guard built.hasSucceeded else {
             let said =
                 String(decoding: built.output, as: UTF8.self).lines.suffix(10)
-                + built.complaints.lines.suffix(20).dropLast()
+                + built.errorOutput.lines.suffix(20).dropLast()
             Notices.send(said.filter { !$0.isEmpty }.map { Table.visible(String($0)) + "\n" }.joined())
-            throw Complaint(
-                "\(place) can't be built: " + ImageTrouble.lastWords(built.complaints),
+            throw CommandError(
+                "\(location) can't be built: " + ImageToolErrors.lastOutput(built.errorOutput),
                 fix: dockerfile?.hereDocumentLine.map {
                     "line \($0) of its Dockerfile has a here-document (<<), which takes buildah 1.33 or later"
                 } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
@@ -79,19 +82,21 @@ struct ImageBuilds {
     }
 
     /// Nil where the Dockerfile is inline, or in a repository.
-    private static func dockerfilePath(_ order: ComposeBuild, _ place: String) throws(Complaint) -> String? {
+    private static func dockerfilePath(_ order: ComposeBuild, _ location: String) throws(CommandError)
+        -> String?
+    {
         guard order.isLocal else { return nil }
-        guard FileStatus(order.context)?.isFolder == true else {
-            throw Complaint(
-                "\(place) can't be built: \(order.context) is no directory", fix: "correct its context")
+        guard FileStatus(order.context)?.isDirectory == true else {
+            throw CommandError(
+                "\(location) can't be built: \(order.context) is no directory", fix: "correct its context")
         }
         guard order.inline == nil else { return nil }
         let paths =
             order.dockerfile.map { [$0] }
             ?? ["Dockerfile", "dockerfile", "Containerfile"].map { "\(order.context)/\($0)" }
         guard let path = paths.first(where: { FileStatus($0) != nil }) else {
-            throw Complaint(
-                "\(place) can't be built: \(paths[0]) isn't there",
+            throw CommandError(
+                "\(location) can't be built: \(paths[0]) isn't there",
                 fix: "name the file by dockerfile:, as it is seen from the context")
         }
         return path
@@ -102,9 +107,9 @@ struct ImageBuilds {
     /// By the words that the Dockerfile has for them. Without an image, buildah fetches it.
     private mutating func bases(
         of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
-    ) throws(Complaint) -> Bases {
+    ) throws(CommandError) -> Bases {
         var texts = order.images
-        for (written, name) in dockerfile?.images ?? [] where order.folders[name] == nil {
+        for (written, name) in dockerfile?.images ?? [] where order.directories[name] == nil {
             (texts[written], texts[name]) = (order.images[name] ?? name, order.images[name] ?? name)
         }
         var bases: Bases = [:]
@@ -118,7 +123,7 @@ struct ImageBuilds {
         return bases
     }
 
-    private func options(of order: ComposeBuild, _ bases: Bases, _ buildah: Buildah) throws(Complaint)
+    private func options(of order: ComposeBuild, _ bases: Bases, _ buildah: Buildah) throws(CommandError)
         -> [String]
     {
         var options = order.options + (order.target.isEmpty ? [] : ["--target", order.target])
@@ -126,7 +131,7 @@ struct ImageBuilds {
         for (name, value) in order.arguments.sorted(by: { $0.key < $1.key }) {
             options += ["--build-arg", "\(name)=\(value)"]
         }
-        var contexts = order.folders
+        var contexts = order.directories
         for (word, base) in bases {
             if let image = base.image {
                 contexts[word] = "container-image://" + (try buildah.take(image))

@@ -15,7 +15,7 @@ package struct GatewayWait {
         case refused(String, fix: String)
     }
 
-    private static let patienceMilliseconds = 30_000
+    private static let timeoutMilliseconds = 30_000
     /// A port that another launch has just given up is tried again within this time.
     private static let retryMilliseconds = 1_500
 
@@ -26,18 +26,20 @@ package struct GatewayWait {
     }
 
     /// Nil once all of its ports listen on every living host. A domain's port on one host's address is that host's to open.
-    package func failure(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
-        guard !spec.published.isEmpty, spec.place.count != .number(0) else { return nil }
+    package func failure(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+        guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
         if let failure = try failureHere(of: spec) { return failure }
         return hosts.scope == .domain ? try failureElsewhere(of: spec) : nil
     }
 
-    private func failureElsewhere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
-        let (begin, own) = (monotonicMilliseconds(), try hosts.placed().host)
+    private func failureElsewhere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
+        let begin = monotonicMilliseconds()
+        let own = try hosts.placed().host
         var refusedSince: Int?
         var failure: DomainHosts.Outcome?
-        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(Complaint) in
-            let (all, now) = (try hosts.all(), monotonicMilliseconds())
+        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
+            let all = try hosts.all()
+            let now = monotonicMilliseconds()
             let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
                 host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
                     .map {
@@ -45,10 +47,10 @@ package struct GatewayWait {
                     }
             }
             guard let (host, port) = waiting.first else { return true }
-            let isLate = now - begin > GatewayWait.patienceMilliseconds
+            let isLate = now - begin > GatewayWait.timeoutMilliseconds
             // An instance that ends there may still have the port.
             if case .refused(let what, let fix) = port,
-                isLate || !host.claims.values.contains(where: { $0.standing == .ending })
+                isLate || !host.assignments.values.contains(where: { $0.standing == .ending })
             {
                 let since: Int = refusedSince ?? now
                 refusedSince = since
@@ -68,21 +70,23 @@ package struct GatewayWait {
         return failure
     }
 
-    private func failureHere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
+    private func failureHere(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.Outcome? {
         let begin = monotonicMilliseconds()
         var refusedSince = begin
         var failure: DomainHosts.Outcome?
-        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) { () throws(Complaint) in
-            let (rows, now) = (try hosts.runner.list(), monotonicMilliseconds())
+        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) {
+            () throws(CommandError) in
+            let rows = try hosts.runner.list()
+            let now = monotonicMilliseconds()
             let gateway = rows.first { $0.workload == .gateway }
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
                 return true
             }
-            // Its former door or instance may still have the port.
+            // Its former port relay or instance may still have the port.
             let isPassing = rows.contains {
-                $0.state == .ending || $0.workload == spec.workload.door && $0.process != 0
+                $0.state == .ending || $0.workload == spec.workload.portRelay && $0.process != 0
             }
-            let isLate = now - begin > GatewayWait.patienceMilliseconds
+            let isLate = now - begin > GatewayWait.timeoutMilliseconds
             if case .refused(let what, let fix) = waiting, !isPassing || isLate {
                 guard isLate || now - refusedSince > GatewayWait.retryMilliseconds else { return false }
                 failure = .failed("runs, but " + what, fix: fix)
@@ -101,10 +105,10 @@ package struct GatewayWait {
     }
 
     /// Until the ports of workloads that have ended are free for others.
-    package func untilClosed(_ names: [WorkloadName]) throws(Complaint) {
+    package func untilClosed(_ names: [WorkloadName]) throws(CommandError) {
         let deadline = monotonicMilliseconds() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
-            () throws(Complaint) in
+            () throws(CommandError) in
             guard let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }) else {
                 return true
             }
@@ -116,9 +120,9 @@ package struct GatewayWait {
     /// Its sidecar's list of ports; empty where none answers.
     private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
-            let folder = Instance.folder(ofLauncher: gateway.process, in: hosts.runner.paths),
+            let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
             case .success(let answer) = AdminClient.ask(
-                folder + "/" + MeshPaths.adminSocketName, .get("/status"))
+                directory + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return [] }
         return (answer.json?["published"].list ?? []).compactMap { entry in
             let text =

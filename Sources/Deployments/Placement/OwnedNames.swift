@@ -20,10 +20,11 @@ package struct OwnedNames {
     /// What this host keeps for itself alone.
     private let own: Set<WorkloadName>
 
-    /// - Parameter isTrial: nothing is started for it.
-    package static func refuse(_ workloads: [AppliedWorkload], _ place: MeshDirectories, isTrial: Bool) throws
+    /// - Parameter isDryRun: nothing is started for it.
+    package static func refuse(_ workloads: [AppliedWorkload], _ directories: MeshDirectories, isDryRun: Bool)
+        throws
     {
-        let paths = place.paths
+        let paths = directories.paths
         // The root's key places everything, and only hosts that came by an invitation know of others' work.
         guard let trust = try TrustFiles(paths), !trust.hasRootKey,
             let permitted = trust.issuer?.contents.names,
@@ -32,10 +33,10 @@ package struct OwnedNames {
         let key = try OperatorKey.own(paths)?.certificate.contents.names ?? []
         let specs = workloads.map(\.spec).filter { spec in !key.contains { $0.matches(spec.workload) } }
         guard !specs.isEmpty else { return }
-        try refuseTaken(specs, place, isTrial: isTrial)
+        try refuseTaken(specs, directories, isDryRun: isDryRun)
         let barred = specs.map(\.workload).filter { name in !permitted.contains { $0.matches(name) } }
         guard barred.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "this host wasn't invited to run \(barred.map(\.description).joined(separator: ", ")); nothing was changed",
                 fix:
                     "apply it on the host that invited this one, or join again by a join token that permits it: mesh invite"
@@ -43,10 +44,14 @@ package struct OwnedNames {
         }
     }
 
-    private static func refuseTaken(_ specs: [WorkloadSpec], _ place: MeshDirectories, isTrial: Bool) throws {
-        guard DomainHosts.couldTakePart(place.paths),
-            let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place),
-            let hosts = try DomainHosts(runner, begins: !isTrial)
+    private static func refuseTaken(_ specs: [WorkloadSpec], _ directories: MeshDirectories, isDryRun: Bool)
+        throws
+    {
+        guard DomainHosts.couldTakePart(directories.paths),
+            let runner = isDryRun
+                ? try RunnerClient.connectIfWorkloadsExist(directories)
+                : try RunnerClient.started(directories),
+            let hosts = try DomainHosts(runner, begins: !isDryRun)
         else { return }
         try? hosts.waitUntilHeard()
         try hosts.waitForNewHosts()
@@ -58,7 +63,7 @@ package struct OwnedNames {
         // What runs here already isn't begun by this.
         let alone = specs.filter { ExclusiveHome.isNeeded(by: $0) && !names.own.contains($0.workload) }
         if let first = alone.first, try !names.knowsDomain() {
-            throw Complaint(
+            throw CommandError(
                 "this host doesn't hear enough others of its domain, which may run \(first.workload); that must never"
                     + " run twice, and nothing was changed",
                 fix: "apply it again once more of them answer (mesh ps --wide), or apply it there")
@@ -74,24 +79,26 @@ package struct OwnedNames {
             return nil
         }
         // A status may come ahead of the orders.
-        let claimed = try hosts.all().flatMap { $0.hostStatus.claims.keys.map(\.workload) }
+        let claimed = try hosts.all().flatMap { $0.hostStatus.assignments.keys.map(\.workload) }
         return Set(try hosts.placed().works.map(\.workload) + claimed)
     }
 
     /// Refuses what works on a volume whose data is on another host, for `mesh run`.
-    package static func refuse(volumesOf configuration: WorkloadConfiguration, _ place: MeshDirectories)
+    package static func refuse(volumesOf configuration: WorkloadConfiguration, _ directories: MeshDirectories)
         throws
     {
-        guard let runner = try RunnerClient.ofKept(place), let hosts = try DomainHosts(runner) else { return }
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories),
+            let hosts = try DomainHosts(runner)
+        else { return }
         let name = configuration.workload
         guard let work = try hosts.placed().works.first(where: { $0.workload == name }), !work.home.isEmpty,
             configuration.namedVolumes().contains(where: work.volumes.contains)
                 || !configuration.writtenVolumes.isEmpty && !work.volumes.isEmpty
         else { return }
         guard try !runner.list().contains(where: { $0.workload == name }),
-            ImageHost.ownName(place.paths) != work.home
+            ImageHost.ownName(directories.paths) != work.home
         else { return }
-        throw Complaint(
+        throw CommandError(
             "the data of \(name) is on \(work.home), and this host would begin with none",
             fix: "do it on \(work.home)",
             exitCode: OrderedRun.ownFailure)
@@ -99,20 +106,20 @@ package struct OwnedNames {
 
     // MARK: What the domain has
 
-    private func refusal(of works: [PlacedList.Work]) -> Complaint {
+    private func refusal(of works: [PlacedList.Work]) -> CommandError {
         let second = works.map(\.workload).filter(own.contains).map(\.description)
         let rest =
             second.isEmpty
             ? ""
             : "; this host keeps one of its own beside that, which mesh rm \(second.joined(separator: " ")) ends here"
-        return Complaint(
+        return CommandError(
             "the domain \(works.map(standing).joined(separator: ", and ")); nothing was changed",
             fix: operators(of: works) + rest)
     }
 
     private func standing(_ work: PlacedList.Work) -> String {
         let places = known.filter { host in
-            host.isAlive && host.hostStatus.claims.keys.contains { $0.workload == work.workload }
+            host.isAlive && host.hostStatus.assignments.keys.contains { $0.workload == work.workload }
         }.map(\.hostStatus.host)
         if !places.isEmpty { return "runs \(work.workload) on \(places.sorted().joined(separator: ", "))" }
         if !work.isWanted { return "has \(work.workload), which is stopped" }
@@ -136,19 +143,19 @@ package struct OwnedNames {
     }
 
     /// Whether this host would know of it if the domain ran something.
-    private func knowsDomain() throws(Complaint) -> Bool {
+    private func knowsDomain() throws(CommandError) -> Bool {
         let begin = monotonicMilliseconds()
-        return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws(Complaint) -> Bool? in
+        return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
             let all = try hosts.all()
             if try hosts.placed().isHeard, all.count > 1 { return ExclusiveHome.isMajority(of: all) }
-            let others = ((try? NodeQuestion.hosts(hosts.runner.paths)) ?? []).filter { !$0.isOwn }
+            let others = ((try? NodeQuery.hosts(hosts.runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
             // They are there, and take no part in deciding what runs.
-            if monotonicMilliseconds() - begin > OwnedNames.patienceMilliseconds { return true }
+            if monotonicMilliseconds() - begin > OwnedNames.timeoutMilliseconds { return true }
             return nil
         }
     }
 
     /// Replicas of the hosts' state find each other sooner.
-    private static let patienceMilliseconds = 3_000
+    private static let timeoutMilliseconds = 3_000
 }

@@ -1,7 +1,7 @@
 // How the published ports of an applied workload are opened.
 //
 // Only one program can have a port of a host. So the workload's config publishes nothing: its order carries the ports, and each
-// host's gateway opens them. Hosts of earlier releases know no gateway. For them a domain has a second order, that of a door
+// host's gateway opens them. Hosts of earlier releases know no gateway. For them a domain has a second order, that of a port relay
 // (`mesh/NAMESPACE-NAME`), which hosts with a gateway pass over.
 
 import Glibc
@@ -15,13 +15,13 @@ import Workloads
 struct PortPublishing {
     private enum Way {
         case gateway
-        /// A door on every host.
-        case door
+        /// A port relay on every host.
+        case portRelay
         /// The only instance opens them itself.
         case direct
     }
 
-    /// Inside the door's own network, one for each published port.
+    /// Inside the port relay's own network, one for each published port.
     private static let firstPort: UInt16 = 10_001
     /// A workload with more would take too much of the gateway's list.
     private static let gatewayPortsMaximum = Limits.configurationListMaximum / 4
@@ -29,7 +29,7 @@ struct PortPublishing {
     let scope: OrderScope
     let paths: MeshPaths
 
-    /// The workload as its order has it, and its door where it has one.
+    /// The workload as its order has it, and its port relay where it has one.
     ///
     /// - Parameter former: the spec that holds so far.
     func split(_ workload: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
@@ -42,28 +42,30 @@ struct PortPublishing {
         guard way != .direct else { return [workload] }
         var inner = workload
         inner.configuration.publish.removeAll { $0.callee == nil }
-        inner.configuration.accept(name.door, for: published)
+        inner.configuration.accept(name.portRelay, for: published)
         if way == .gateway {
             inner.configuration.accept(.gateway, for: published)
             inner.spec.published = published
         }
-        return way == .gateway && scope == .host ? [inner] : [inner, door(of: workload, published)]
+        return way == .gateway && scope == .host ? [inner] : [inner, portRelay(of: workload, published)]
     }
 
     /// The gateway, unless it would stop or restart something that works by an earlier release's way.
     private func way(of workload: AppliedWorkload, _ lines: [Publication], after former: WorkloadSpec?) -> Way
     {
-        let place = workload.spec.place
-        var isSingle = scope == .host && place.range?.most ?? 1 <= 1
-        if case .number(2...) = place.count { isSingle = false }
+        let placement = workload.spec.placement
+        var isSingle = scope == .host && placement.range?.most ?? 1 <= 1
+        if case .number(2...) = placement.count { isSingle = false }
         guard lines.count <= PortPublishing.gatewayPortsMaximum, scope == .domain || mayRunGateway else {
-            return isSingle ? .direct : .door
+            return isSingle ? .direct : .portRelay
         }
         if former?.published.isEmpty == false { return .gateway }
-        let (name, domain) = (workload.spec.workload, TrustFiles.ownDomain(paths))
+        let name = workload.spec.workload
+        let domain = TrustFiles.ownDomain(paths)
         guard isSingle else {
             // Sidecars of earlier releases ask the policy about the gateway by its own name.
-            return allows(name.door, name, lines) && !allows(.gateway, name, lines) ? .door : .gateway
+            return allows(name.portRelay, name, lines) && !allows(.gateway, name, lines)
+                ? .portRelay : .gateway
         }
         if former?.readConfiguration(trustDomain: domain)?.publish.contains(where: { $0.callee == nil })
             == true,
@@ -77,7 +79,7 @@ struct PortPublishing {
 
     /// False for a user of root's node, and on a host whose issuer may not name mesh's own workloads.
     private var mayRunGateway: Bool {
-        guard geteuid() == 0 || FileStatus(MeshPaths.systemNodeFolder) == nil else { return false }
+        guard geteuid() == 0 || FileStatus(MeshPaths.systemNodeDirectory) == nil else { return false }
         let names = (try? TrustFiles(paths))??.issuer?.contents.names
         return names?.contains { $0.matches(.gateway) } ?? true
     }
@@ -93,23 +95,23 @@ struct PortPublishing {
         }
     }
 
-    private func door(of workload: AppliedWorkload, _ published: [Publication]) -> AppliedWorkload {
+    private func portRelay(of workload: AppliedWorkload, _ published: [Publication]) -> AppliedWorkload {
         let name = workload.spec.workload
-        var door = WorkloadConfiguration(workload: name.door)
-        door.command = PortTarget.command
-        door.datapath = workload.configuration.datapath
-        door.place.count = .eachHost
+        var portRelay = WorkloadConfiguration(workload: name.portRelay)
+        portRelay.command = PortTarget.command
+        portRelay.datapath = workload.configuration.datapath
+        portRelay.placement.count = .eachHost
         for (index, publication) in published.enumerated() {
             let port = PortPublishing.firstPort + UInt16(index)
             var own = publication
             own.target = port
-            door.publish.append(own)
+            portRelay.publish.append(own)
             let way = PortTarget(
                 port: ServicePort(port, publication.port.protocol), callee: name, target: publication.target)
-            door.command.append(way.word)
+            portRelay.command.append(way.word)
             let call = WorkloadConfiguration.Call(target: name, port: publication.target)
-            if !door.calls.contains(call) { door.calls.append(call) }
+            if !portRelay.calls.contains(call) { portRelay.calls.append(call) }
         }
-        return AppliedWorkload(door, source: workload.spec.source, folder: "/")
+        return AppliedWorkload(portRelay, source: workload.spec.source, directory: "/")
     }
 }

@@ -16,7 +16,7 @@ package enum ExposedSecrets {
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
         let earlier = EarlierHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
         var hasOthers = false
-        let lines: [String] = entries(of: paths.ordersFolder(.domain)).sorted().compactMap { key in
+        let lines: [String] = entries(of: paths.ordersDirectory(.domain)).sorted().compactMap { key in
             guard key.hasPrefix(PlacementOrder.keyPrefix),
                 let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
                 !IdentityPattern.meshOwn.matches(spec.workload)
@@ -44,7 +44,8 @@ package enum ExposedSecrets {
     }
 
     private static func places(in spec: WorkloadSpec) -> [String] {
-        let (typed, programs) = (spec.typed, spec.typed?.programs ?? [])
+        let typed = spec.typed
+        let programs = spec.typed?.programs ?? []
         let images: [ImageSettings] = (typed.map { [$0.image] } ?? []) + programs.map(\.image)
         let set: [String] = spec.environment + images.flatMap(\.environment) + programs.flatMap(\.environment)
         let variables: [String] = set.map { String($0.prefix { $0 != "=" }) }
@@ -54,10 +55,10 @@ package enum ExposedSecrets {
             return volume.target
         }
         var found = Set(variables.filter { !$0.hasPrefix("MESH_") }).sorted() + Set(files).sorted()
-        if let backup = spec.place.data.backup, !backup.password.isEmpty || !backup.variables.isEmpty {
+        if let backup = spec.placement.data.backup, !backup.password.isEmpty || !backup.variables.isEmpty {
             found.append("the keys of its backup")
         }
-        if spec.place.sites.contains(where: { !$0.variables.isEmpty || $0.contents["key"] != nil }) {
+        if spec.placement.sites.contains(where: { !$0.variables.isEmpty || $0.contents["key"] != nil }) {
             found.append("the keys of its site")
         }
         return found

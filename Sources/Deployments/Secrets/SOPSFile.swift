@@ -49,7 +49,7 @@ package struct SOPSFile {
     }
 
     /// A file's bytes, decrypted where SOPS has encrypted them.
-    package static func plain(_ bytes: [UInt8], at path: String) throws(Complaint) -> [UInt8] {
+    package static func plain(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         guard let file = SOPSFile(bytes, at: path) else { return bytes }
         let plain = try SecretSources.output(of: file.decryption())
         let open = Set(String(decoding: bytes, as: UTF8.self).lines.map { $0.drop { $0 == " " } })
@@ -61,11 +61,11 @@ package struct SOPSFile {
     }
 
     /// The same for a file of variables, which may be a mapping in YAML or JSON, too.
-    static func variables(_ bytes: [UInt8], at path: String) throws(Complaint) -> [UInt8] {
+    static func variables(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         guard let file = SOPSFile(bytes, at: path), [.yaml, .json].contains(file.format) else {
             return try plain(bytes, at: path)
         }
-        let wrong = Complaint(
+        let wrong = CommandError(
             "\(path) isn't a mapping of names to texts", fix: "write NAME: value", exitCode: 2)
         guard
             case .object(let members)? = JSON(

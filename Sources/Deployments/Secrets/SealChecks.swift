@@ -41,7 +41,8 @@ package enum SealChecks {
 
     /// Where hosts that may not run these workloads will read their orders.
     static func note(of names: Set<WorkloadName>, _ domain: DomainHosts) throws -> String? {
-        let (all, paths) = (try domain.all(), domain.runner.paths)
+        let all = try domain.all()
+        let paths = domain.runner.paths
         let earlier = EarlierHosts(all, paths)
         let plain = names.filter(earlier.needPlainText)
         let guests: [String] = KnownHosts.saved(paths).values.filter { host in

@@ -17,7 +17,7 @@ package final class HostCalls {
     package enum Event {
         case bytes([UInt8])
         case done
-        case failed(Complaint)
+        case failed(CommandError)
     }
 
     private struct Call {
@@ -41,7 +41,9 @@ package final class HostCalls {
     private var retriesAt = 0
 
     package init(_ hosts: [String], _ paths: MeshPaths) throws {
-        (self.hosts, self.paths, socket) = (hosts, paths, try HostSocket(calling: hosts, paths))
+        self.hosts = hosts
+        self.paths = paths
+        socket = try HostSocket(calling: hosts, paths)
     }
 
     deinit { for host in open { end(host) } }
@@ -68,7 +70,7 @@ package final class HostCalls {
         let hosts = hosts.filter { calls[$0] != nil }
         var polled = hosts.map { Poll.Source.input(calls[$0]!.stream.descriptor) }
         Poll.wait(for: &polled, milliseconds: Int(milliseconds))
-        _ = socket.launch.news()
+        _ = socket.launch.drainStandardError()
         return zip(hosts, polled).compactMap { host, polled in
             guard let event = polled.isReady ? receive(from: host) : silence(of: host) else {
                 return nil
@@ -88,7 +90,7 @@ package final class HostCalls {
             return nil
         case .bytes(let bytes)?: return .bytes(bytes)
         case .done?: return .done
-        case .refused(let what, let fix)?: return .failed(Complaint(what, fix: fix))
+        case .refused(let what, let fix)?: return .failed(CommandError(what, fix: fix))
         default: return .failed(.silence)
         }
     }
@@ -131,8 +133,8 @@ package final class HostCalls {
                 if message == .done { break }
             }
         } catch {
-            let complaint = Complaint(error)
-            try? parent.send(HostMessage.refused(what: complaint.what, fix: complaint.fix).encoded())
+            let failure = CommandError(error)
+            try? parent.send(HostMessage.refused(what: failure.what, fix: failure.fix).encoded())
         }
         _exit(0)
     }

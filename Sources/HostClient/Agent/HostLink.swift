@@ -39,7 +39,8 @@ package struct HostPeer {
             bundle.root(of: issuer) != nil,
             !issuer.revocableKeyIDs.contains(where: { revoked.contains($0) })
         else { return nil }
-        (self.host, runs) = (host, issuer.contents.names)
+        self.host = host
+        runs = issuer.contents.names
     }
 
     /// This host.
@@ -85,7 +86,7 @@ package final class HostLink {
     package convenience init(_ descriptor: Int32, to host: String, _ paths: MeshPaths) throws {
         try self.init(descriptor, isCaller: true, paths)
         guard peer.host == host else {
-            throw Complaint(
+            throw CommandError(
                 "\(peer.host) answers in its place", fix: "look at that host, and remove it if in doubt")
         }
     }
@@ -114,7 +115,7 @@ package final class HostLink {
 
     private func prove(isCaller: Bool, _ paths: MeshPaths) throws {
         guard let files = try TrustFiles(paths), let issuer = files.issuer else {
-            throw Complaint("this host is in no domain", fix: "see mesh hosts")
+            throw CommandError("this host is in no domain", fix: "see mesh hosts")
         }
         func proof(_ certificate: Certificate, _ key: SigningKeyPair) -> CBOR {
             let body = transport.handshakeHash + [isCaller ? 1 : 0]
@@ -140,7 +141,7 @@ package final class HostLink {
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
             var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
-        else { throw Complaint("it has no valid certificate of this domain", fix: "see mesh hosts") }
+        else { throw CommandError("it has no valid certificate of this domain", fix: "see mesh hosts") }
         for key in proved.dropFirst() where OperatorKey.objection(key, key.signingKey, bundle, revoked) == nil
         {
             other.operates += key.contents.names
@@ -205,9 +206,9 @@ package final class HostLink {
         defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
         guard let message = try? HostMessage(canonical: try receive(atMost: HostMessage.bytesMaximum))
         else {
-            throw Complaint("the connection broke off", fix: "see mesh hosts")
+            throw CommandError("the connection broke off", fix: "see mesh hosts")
         }
-        if case .refused(let what, let fix) = message { throw Complaint(what, fix: fix) }
+        if case .refused(let what, let fix) = message { throw CommandError(what, fix: fix) }
         return message
     }
 
@@ -224,13 +225,13 @@ package final class HostLink {
     }
 }
 
-extension Complaint {
+extension CommandError {
     /// Runs something that concerns another host, and names that host in its failure.
     @discardableResult
-    package static func at<Value>(_ host: String, _ body: () throws -> Value) throws(Complaint) -> Value {
+    package static func at<Value>(_ host: String, _ body: () throws -> Value) throws(CommandError) -> Value {
         do { return try body() } catch {
-            let complaint = Complaint(error)
-            throw Complaint("\(host): \(complaint.what)", fix: complaint.fix)
+            let failure = CommandError(error)
+            throw CommandError("\(host): \(failure.what)", fix: failure.fix)
         }
     }
 }

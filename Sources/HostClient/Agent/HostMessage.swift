@@ -37,7 +37,7 @@ package enum HostMessage: Equatable {
     case refused(what: String, fix: String)
     case bytes([UInt8])
 
-    package static let unexpected = Complaint(
+    package static let unexpected = CommandError(
         "its message can't be read", fix: "install the same mesh on all hosts")
 
     package func encoded() -> [UInt8] {

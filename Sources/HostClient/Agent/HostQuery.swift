@@ -32,7 +32,7 @@ package struct HostQuery: Equatable {
 }
 
 extension HostQuery {
-    package init(_ bytes: [UInt8]) throws(Complaint) {
+    package init(_ bytes: [UInt8]) throws(CommandError) {
         guard bytes.count <= HostQuery.bytesMaximum, let json = JSON(parsing: bytes),
             let kind = json["kind"].text.flatMap(Kind.init)
         else { throw HostMessage.unexpected }

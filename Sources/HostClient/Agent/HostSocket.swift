@@ -9,8 +9,8 @@ import SystemIO
 import Workloads
 
 package final class HostSocket {
-    /// No verb of the command's own.
-    package static let verb = "host-socket"
+    /// A hidden subcommand.
+    package static let subcommand = "host-socket"
     private static let port: UInt16 = 5_001
     private static let prefix = "agent-"
     package static let caller = "mesh/host-call"
@@ -56,8 +56,11 @@ package final class HostSocket {
         return try HostSocket.receive(from: own.descriptor, milliseconds: milliseconds)
     }
 
-    private static func receive(from channel: Int32, milliseconds: Int) throws(Complaint) -> Int32 {
-        var (byte, socket, count, sender) = (UInt8(0), Int32(-1), 0, pid_t(0))
+    private static func receive(from channel: Int32, milliseconds: Int) throws(CommandError) -> Int32 {
+        var byte = UInt8(0)
+        var socket = Int32(-1)
+        var count = 0
+        var sender = pid_t(0)
         guard Poll.wait(for: .input(channel), milliseconds: milliseconds) == .ready,
             mesh_receive(channel, &byte, 1, &socket, 1, &count, &sender) == 1, count == 1
         else { throw .silence }
@@ -72,7 +75,7 @@ package final class HostSocket {
     private static func launch(_ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths)
         throws -> ForwardLaunch
     {
-        let command = ["--", try ProgramSearch.installed(), verb] + words
+        let command = ["--", try ProgramSearch.installed(), subcommand] + words
         return try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
     }
 
@@ -80,7 +83,7 @@ package final class HostSocket {
         let launch: ForwardLaunch = try start()
         do { try launch.awaitRelay() } catch {
             launch.end()
-            close(launch.complaints)
+            close(launch.errorOutput)
             throw error
         }
         return launch
@@ -89,7 +92,7 @@ package final class HostSocket {
     deinit {
         if descriptor >= 0 { close(descriptor) }
         launch.end()
-        close(launch.complaints)
+        close(launch.errorOutput)
     }
 
     /// The workload's program.
@@ -98,7 +101,9 @@ package final class HostSocket {
         if !isCaller { hand(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }
         signal(SIGCHLD, SIG_IGN)
         var request = [UInt8](repeating: 0, count: 128)
-        var (reply, count, sender) = (Int32(-1), 0, pid_t(0))
+        var reply = Int32(-1)
+        var count = 0
+        var sender = pid_t(0)
         while case let size = mesh_receive(STDIN_FILENO, &request, request.count, &reply, 1, &count, &sender),
             size > 0
         {
@@ -127,7 +132,7 @@ package final class HostSocket {
     }
 }
 
-extension Complaint {
+extension CommandError {
     /// Of another host.
-    package static let silence = Complaint("it doesn't answer", fix: "see mesh hosts")
+    package static let silence = CommandError("it doesn't answer", fix: "see mesh hosts")
 }

@@ -55,12 +55,12 @@ package final class SharedCaller {
         }
         usedAt = monotonicMilliseconds()
         // The second descriptor spares the launcher a SIGPIPE once the agent has closed its own.
-        if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.complaints], 2) }
+        if let launch { mesh_send(reply, [1] as [UInt8], 1, [launch.channel, launch.errorOutput], 2) }
     }
 
     package func releaseIfStale() {
         guard let launch else { return }
-        _ = launch.news()
+        _ = launch.drainStandardError()
         let current: TrustFiles? = try? TrustFiles(paths)
         let hasEnded: Bool = Poll.events(of: Poll.Source(launch.channel, events: 0)) != 0
         let isIdle: Bool = monotonicMilliseconds() - usedAt > SharedCaller.idleMilliseconds
@@ -73,7 +73,7 @@ package final class SharedCaller {
     private func release() {
         if let launch {
             close(launch.channel)
-            close(launch.complaints)
+            close(launch.errorOutput)
         }
         launch = nil
         hosts = []

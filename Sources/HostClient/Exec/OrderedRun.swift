@@ -27,7 +27,7 @@ package struct OrderedRun {
     private var input: StreamRelay?
     private var outputs: [StreamRelay] = []
 
-    package init(_ order: ProgramOrder, isInteractive: Bool, at socket: OrdersSocket) throws(Complaint) {
+    package init(_ order: ProgramOrder, isInteractive: Bool, at socket: OrdersSocket) throws(CommandError) {
         self.socket = socket
         // Before the terminal changes: none of them may leave it as it is then.
         signals = TakenSignals.descriptor(
@@ -42,10 +42,11 @@ package struct OrderedRun {
             try streams.usePipes(isInteractive: isInteractive)
             terminal = nil
         }
-        (input, outputs) = (streams.input, streams.outputs)
+        input = streams.input
+        outputs = streams.outputs
         let file = mesh_memory_file("order")
         guard file >= 0, writeAll(file, order.encoded()) else {
-            throw Complaint("the request is too large: \(errorText(errno))", fix: "shorten the command")
+            throw CommandError("the request is too large: \(errorText(errno))", fix: "shorten the command")
         }
         let request = ProgramRequest.begin.encoded()
         // Where this fails the other end has closed, which the reading shows.
@@ -56,7 +57,7 @@ package struct OrderedRun {
 
     // MARK: While it runs
 
-    package mutating func run() throws(Complaint) -> End {
+    package mutating func run() throws(CommandError) -> End {
         terminal?.begin()
         defer { terminal?.end() }
         while true {
@@ -87,7 +88,7 @@ package struct OrderedRun {
         }
     }
 
-    private func takeReport() throws(Complaint) -> End? {
+    private func takeReport() throws(CommandError) -> End? {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(socket.descriptor, &buffer, buffer.count, 0)
         if count < 0, errno == EINTR { return nil }
@@ -95,10 +96,10 @@ package struct OrderedRun {
         switch try? ProgramReport(canonical: Array(buffer[..<count])) {
         case .ended(let status)?: return .program(waitStatus: status)
         case .notStarted(let what, let fix, let code)?:
-            throw Complaint(
+            throw CommandError(
                 what, fix: fix.isEmpty ? "see mesh status \(socket.workload)" : fix, exitCode: code)
         case nil:
-            throw Complaint(
+            throw CommandError(
                 "\(socket.workload) answers in a way that isn't known",
                 fix: "restart it, or use the mesh that it was started by")
         }

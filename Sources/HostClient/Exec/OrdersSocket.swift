@@ -12,19 +12,19 @@ package struct OrdersSocket {
     /// Whose the workload's programs are.
     let owner: UInt32
 
-    /// Goes by the instances' folders, and not by their sidecars, which may just be replaced.
-    package init(of name: String, in paths: MeshPaths) throws(Complaint) {
+    /// Goes by the instances' directories, and not by their sidecars, which may just be replaced.
+    package init(of name: String, in paths: MeshPaths) throws(CommandError) {
         var found: [(instance: Instance, socket: Int32)] = []
-        for folder in Instance.folders(in: paths) {
-            let instance = Instance(folder: folder, status: .failure(.gone), paths: paths)
+        for directory in Instance.directories(in: paths) {
+            let instance = Instance(directory: directory, status: .failure(.gone), paths: paths)
             guard instance.isCalled(name) else { continue }
-            let path = folder + "/" + MeshPaths.ordersSocketName
+            let path = directory + "/" + MeshPaths.ordersSocketName
             if let socket = Socket.connected(to: path, .packets, isBlocking: true) {
                 found.append((instance, socket))
             }
         }
         func rank(_ instance: Instance) -> (UInt32, UInt64) {
-            (instance.number ?? .max, Instance.launch(in: instance.folder)?.begun ?? .max)
+            (instance.number ?? .max, Instance.launch(in: instance.directory)?.begun ?? .max)
         }
         guard let first = found.min(by: { rank($0.instance) < rank($1.instance) }) else {
             throw OrdersSocket.missing(name, in: paths)
@@ -33,19 +33,19 @@ package struct OrdersSocket {
         let workloads = Set(found.map(\.instance.workload)).sorted()
         guard workloads.count == 1 else {
             close(first.socket)
-            throw Complaint(
+            throw CommandError(
                 "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
             )
         }
         descriptor = first.socket
         workload = first.instance.workload
-        owner = FileStatus(first.instance.folder)?.owner ?? geteuid()
+        owner = FileStatus(first.instance.directory)?.owner ?? geteuid()
     }
 
-    private static func missing(_ name: String, in paths: MeshPaths) -> Complaint {
-        do throws(Complaint) {
+    private static func missing(_ name: String, in paths: MeshPaths) -> CommandError {
+        do throws(CommandError) {
             let running = try Instance.named(name, in: paths)
-            return Complaint(
+            return CommandError(
                 "\(running[0].workload) takes no requests: an earlier mesh started it, or it is ending",
                 fix: "restart it")
         } catch { return error }

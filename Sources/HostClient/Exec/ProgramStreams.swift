@@ -14,11 +14,11 @@ package struct ProgramStreams {
     private var made: [Int32] = []
     private let owner: UInt32
 
-    init(owner: UInt32) throws(Complaint) {
+    init(owner: UInt32) throws(CommandError) {
         self.owner = owner
         let null = open("/dev/null", O_RDWR | O_CLOEXEC)
         guard null >= 0 else {
-            throw Complaint(
+            throw CommandError(
                 "/dev/null can't be opened: \(errorText(errno))", fix: "make it: mknod /dev/null c 1 3")
         }
         program[0] = null
@@ -32,7 +32,7 @@ package struct ProgramStreams {
         outputs = [StreamRelay(from: terminal.own, to: STDOUT_FILENO, endsSink: false)]
     }
 
-    mutating func usePipes(isInteractive: Bool) throws(Complaint) {
+    mutating func usePipes(isInteractive: Bool) throws(CommandError) {
         if isInteractive {
             program[0] = STDIN_FILENO
             if !ProgramStreams.isHandedOn(STDIN_FILENO) {
@@ -69,10 +69,11 @@ package struct ProgramStreams {
     }
 
     /// Its reading and its writing end.
-    package static func pipe(owner: UInt32) throws(Complaint) -> (Int32, Int32) {
+    package static func pipe(owner: UInt32) throws(CommandError) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else {
-            throw Complaint("can't create a pipe: \(errorText(errno))", fix: "raise the limit of open files")
+            throw CommandError(
+                "can't create a pipe: \(errorText(errno))", fix: "raise the limit of open files")
         }
         for end in ends {
             _ = fcntl(end, F_SETFL, 0)

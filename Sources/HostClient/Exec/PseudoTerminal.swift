@@ -8,16 +8,16 @@ package struct PseudoTerminal {
     package let own: Int32
     package let programs: Int32
 
-    package init(owner: UInt32) throws(Complaint) {
+    package init(owner: UInt32) throws(CommandError) {
         // As posix_openpt(3), unlockpt(3) and ptsname(3) do, which Swift's Glibc leaves out.
         own = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_CLOEXEC | O_NONBLOCK)
         var unlocked: Int32 = 0
         var number: Int32 = 0
         guard own >= 0, ioctl(own, PseudoTerminal.setLock, &unlocked) == 0,
             ioctl(own, PseudoTerminal.getNumber, &number) == 0
-        else { throw PseudoTerminal.complaint() }
+        else { throw PseudoTerminal.failure() }
         programs = open("/dev/pts/\(number)", O_RDWR | O_NOCTTY | O_CLOEXEC)
-        guard programs >= 0 else { throw PseudoTerminal.complaint() }
+        guard programs >= 0 else { throw PseudoTerminal.failure() }
         if geteuid() == 0 { fchown(programs, owner, .max) }
     }
 
@@ -29,8 +29,8 @@ package struct PseudoTerminal {
     private static let setLock: UInt = 0x4004_5431
     private static let getNumber: UInt = 0x8004_5430
 
-    private static func complaint() -> Complaint {
-        Complaint("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or leave -t out")
+    private static func failure() -> CommandError {
+        CommandError("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or leave -t out")
     }
 }
 

@@ -14,11 +14,12 @@ package struct ForwardLaunch {
     /// To the launcher: sockets go there, and a byte comes when it is ready and for each client that wasn't served.
     package let channel: Int32
     /// What `mesh-launch` complains of.
-    package let complaints: Int32
+    package let errorOutput: Int32
     private let lines: [(port: ForwardedPort, line: Publication)]
 
     /// Starts it in a process group of its own: what the terminal sends is for `mesh forward`, which sees to its end.
-    package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths) throws(Complaint)
+    package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths)
+        throws(CommandError)
     {
         var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
@@ -36,13 +37,13 @@ package struct ForwardLaunch {
 
     /// Any launch that says on its standard input when it is ready, and ends with that channel.
     init(_ options: [String], lines: [(port: ForwardedPort, line: Publication)] = [], in paths: MeshPaths)
-        throws(Complaint)
+        throws(CommandError)
     {
         self.lines = lines
-        let words = ["\(ProgramSearch.ownFolder)/mesh-launch"] + options
+        let words = ["\(ProgramSearch.ownDirectory)/mesh-launch"] + options
         var pipe: [Int32] = [-1, -1]
         guard let ends = Socket.pair(.packets, isBlocking: true), mesh_pipe(&pipe) == 0 else {
-            throw Complaint(
+            throw CommandError(
                 "no channel can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
         }
         // The launcher waits where this end is full.
@@ -51,14 +52,15 @@ package struct ForwardLaunch {
             close(ends.1)
             close(pipe[1])
         }
-        (channel, complaints) = (ends.0, pipe[0])
+        channel = ends.0
+        errorOutput = pipe[0]
         _ = fcntl(channel, F_SETFL, O_NONBLOCK)
         process = try ForwardLaunch.spawn(words, input: ends.1, output: pipe[1], paths)
     }
 
     private static func spawn(
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
-    ) throws(Complaint) -> pid_t {
+    ) throws(CommandError) -> pid_t {
         // The caller's directory may be one that workloads don't see.
         var start = ChildProcess(
             ["/usr/bin/env", "-C", "/"] + words,
@@ -70,52 +72,52 @@ package struct ForwardLaunch {
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
         guard let process = start.spawn() else {
-            throw Complaint(
+            throw CommandError(
                 "\(words[0]) can't be started: \(errorText(errno))", fix: "install mesh with make install")
         }
         return process
     }
 
     /// Waits until the sidecar is ready; fails with what the launcher says where it ends before.
-    package func awaitRelay() throws(Complaint) {
+    package func awaitRelay() throws(CommandError) {
         var buffer = [UInt8](repeating: 0, count: 64)
         var said = ""
         while true {
-            var polled = [channel, complaints].map(Poll.Source.input)
+            var polled = [channel, errorOutput].map(Poll.Source.input)
             Poll.wait(for: &polled)
-            if polled[1].isReady { said += news() }
+            if polled[1].isReady { said += drainStandardError() }
             guard polled[0].isReady else { continue }
             if recv(channel, &buffer, buffer.count, 0) > 0 { return }
-            // Its end is closed before the last words are read.
+            // Its end is closed before the last output are read.
             _ = ended(within: 5_000)
-            throw ForwardLaunch.complaint(said + news())
+            throw ForwardLaunch.failure(said + drainStandardError())
         }
     }
 
-    private static func complaint(_ said: String) -> Complaint {
+    private static func failure(_ said: String) -> CommandError {
         let lines = said.split(separator: "\n")
         let line = lines.last.map(String.init) ?? "mesh-launch ended without a message"
         let parts = line.split(separator: ";", maxSplits: 1).map(String.init)
         let what = parts[0].hasPrefix("mesh-launch: ") ? String(parts[0].dropFirst(13)) : parts[0]
-        return Complaint(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")
+        return CommandError(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")
     }
 
     /// What was complained of since the last call.
-    package func news() -> String {
+    package func drainStandardError() -> String {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4_096)
-        while case let count = read(complaints, &buffer, buffer.count), count > 0 {
+        while case let count = read(errorOutput, &buffer, buffer.count), count > 0 {
             bytes += buffer[..<count]
         }
         return String(decoding: bytes, as: UTF8.self)
     }
 
     /// Hands over the listener for one of the ports that it was started with.
-    package func give(_ port: OpenedPort, calledBy _: String = "") throws(Complaint) {
+    package func give(_ port: OpenedPort, calledBy _: String = "") throws(CommandError) {
         let text = Array((lines.first { $0.port == port.forwarded }?.line.text ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {
-            throw Complaint("mesh-launch is gone: \(errorText(errno))", fix: "try again")
+            throw CommandError("mesh-launch is gone: \(errorText(errno))", fix: "try again")
         }
     }
 

@@ -17,8 +17,8 @@ package struct ForwardedPort: Equatable {
     /// `[[ADDRESS:]PORT:]NAME:PORT`
     ///
     /// - Parameter namespace: of names that give none.
-    package init(parsing text: String, namespace: String) throws(Complaint) {
-        let wrong = Complaint(
+    package init(parsing text: String, namespace: String) throws(CommandError) {
+        let wrong = CommandError(
             "\"\(text)\" doesn't say which port to forward",
             fix:
                 "write db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432: this host's port, the workload, its port",
@@ -29,13 +29,14 @@ package struct ForwardedPort: Equatable {
         guard case .workload(let callee, let port)? = try? Destination(parsing: target, namespace: namespace)
         else { throw wrong }
         guard port.protocol == .tcp else {
-            throw Complaint("\(target) is UDP", fix: "forward TCP ports alone", exitCode: 64)
+            throw CommandError("\(target) is UDP", fix: "forward TCP ports alone", exitCode: 64)
         }
         self.callee = callee
         calleePort = port.port
         parts.removeLast(2)
         guard let last = parts.last else {
-            (address, self.port) = (ForwardedPort.loopback, nil)
+            address = ForwardedPort.loopback
+            self.port = nil
             return
         }
         // What is left is what `publish` takes, too.
@@ -69,7 +70,7 @@ package struct OpenedPort {
         forwarded.address.isIPv4 ? "\(forwarded.address):\(port)" : "[\(forwarded.address)]:\(port)"
     }
 
-    package init(_ forwarded: ForwardedPort) throws(Complaint) {
+    package init(_ forwarded: ForwardedPort) throws(CommandError) {
         guard let wanted = forwarded.port else {
             (port, listener) = try OpenedPort.firstFree(forwarded)
             var settled = forwarded
@@ -81,7 +82,7 @@ package struct OpenedPort {
         port = wanted
         listener = OpenedPort.listen(forwarded.address, wanted)
         guard listener < 0 else { return }
-        throw OpenedPort.complaint(errno, forwarded, wanted)
+        throw OpenedPort.failure(errno, forwarded, wanted)
     }
 
     private static func listen(_ address: IPAddress, _ port: UInt16) -> Int32 {
@@ -89,7 +90,7 @@ package struct OpenedPort {
     }
 
     /// Who may not open low ports gets 8080 for 80.
-    private static func firstFree(_ forwarded: ForwardedPort) throws(Complaint) -> (UInt16, Int32) {
+    private static func firstFree(_ forwarded: ForwardedPort) throws(CommandError) -> (UInt16, Int32) {
         var port = forwarded.calleePort
         while true {
             let listener = listen(forwarded.address, port)
@@ -97,14 +98,14 @@ package struct OpenedPort {
             switch errno {
             case EACCES where port < lowPorts: port += 8_000
             case EADDRINUSE where port < .max: port += 1
-            case let code: throw complaint(code, forwarded, port)
+            case let code: throw failure(code, forwarded, port)
             }
         }
     }
 
     private static let lowPorts: UInt16 = 1_024
 
-    private static func complaint(_ code: Int32, _ forwarded: ForwardedPort, _ port: UInt16) -> Complaint {
+    private static func failure(_ code: Int32, _ forwarded: ForwardedPort, _ port: UInt16) -> CommandError {
         let target = "\(forwarded.callee.name):\(forwarded.calleePort)"
         let fix =
             switch code {
@@ -114,7 +115,7 @@ package struct OpenedPort {
             case EADDRNOTAVAIL: "this host has no such address; `ip addr` lists those it has"
             default: "choose another port or address"
             }
-        return Complaint(
+        return CommandError(
             "port \(port) of \(forwarded.address) can't be opened: \(errorText(code))", fix: fix)
     }
 }

@@ -14,10 +14,10 @@ package struct DomainManagers {
     private let revoked: Set<[UInt8]>
 
     /// Nil where there is no trust domain yet. Without a node no host is known.
-    package init?(_ paths: MeshPaths) throws(Complaint) {
+    package init?(_ paths: MeshPaths) throws(CommandError) {
         guard let files = try TrustFiles(paths) else { return nil }
         self.files = files
-        hosts = (try? NodeQuestion.hosts(paths)) ?? []
+        hosts = (try? NodeQuery.hosts(paths)) ?? []
         revoked = HeldPolicy.revokedKeyIDs(paths)
     }
 
@@ -36,7 +36,7 @@ package struct DomainManagers {
         roster.removals.contains { $0.hostKeyID == ownKeyID } || ownKeyID.map(revoked.contains) == true
     }
 
-    static let comeback =
+    static let startAtBoot =
         "it comes back by a new join token of mesh invite on a manager, and mesh join --leave"
 
     package var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
@@ -64,7 +64,7 @@ package struct DomainManagers {
     /// The managers that have answered within the last ten minutes.
     ///
     /// - Parameter ending: key ids of issuers that count as revoked.
-    package func waits(besides ending: [[UInt8]] = []) -> [(host: KnownHost, left: MonotonicTime.Span)] {
+    package func waits(besides ending: [[UInt8]] = []) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
         let silence = Limits.takeoverSilence.shortened(
             toSeconds: getenv(Takeover.variable).map { String(cString: $0) })
         return Takeover(
@@ -95,7 +95,7 @@ package struct DomainManagers {
 
     /// For a host that is no manager.
     var advice: String {
-        if isRemoved { return "this host was removed; \(DomainManagers.comeback)" }
+        if isRemoved { return "this host was removed; \(DomainManagers.startAtBoot)" }
         if let wayOut { return wayOut }
         let names = hosts.filter { $0.isHere && manages($0) }.map(\.name)
         guard names.isEmpty else { return "do it on \(names.joined(separator: " or "))" }
@@ -106,16 +106,16 @@ package struct DomainManagers {
         return "do it where it is (mesh trust show), or use mesh trust request, sign and install"
     }
 
-    package static func refuseUnlessManager(_ paths: MeshPaths) throws(Complaint) {
+    package static func refuseUnlessManager(_ paths: MeshPaths) throws(CommandError) {
         guard let managers = try DomainManagers(paths), !managers.isManager else { return }
-        throw Complaint(
+        throw CommandError(
             "this host is no manager: a root's key of \(managers.files.bundle.trustDomain) isn't on this host",
             fix: managers.advice)
     }
 
     /// Has the node look at the bundle that its issuer has written, and tell its neighbours.
-    package static func spread(_ paths: MeshPaths) throws(Complaint) {
-        guard let node = try NodeQuestion(paths) else { return }
+    package static func spread(_ paths: MeshPaths) throws(CommandError) {
+        guard let node = try NodeQuery(paths) else { return }
         node.send(.status)
         _ = node.receive(within: 5)
     }

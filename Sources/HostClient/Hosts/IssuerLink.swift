@@ -9,7 +9,7 @@ import Workloads
 package enum IssuerLink {
     /// Also waits for an issuer that is just making the first trust domain: a node that has just started opens its
     /// own socket before.
-    package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(Complaint) {
+    package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(CommandError) {
         let deadline = monotonicMilliseconds() + 5_000
         while monotonicMilliseconds() < deadline {
             if let connection = try FrameConnection(
@@ -19,25 +19,25 @@ package enum IssuerLink {
             }
             usleep(2_000)
         }
-        throw Complaint("no issuer listens at \(paths.issuerSocket)", fix: "see mesh check")
+        throw CommandError("no issuer listens at \(paths.issuerSocket)", fix: "see mesh check")
     }
 
     private static func ask(
         _ order: HostOrder, _ connection: borrowing FrameConnection, _ paths: MeshPaths
-    ) throws(Complaint) {
+    ) throws(CommandError) {
         connection.send(order.encoded())
         guard case .frame(let body) = connection.receive(within: 20),
             let reply = try? HostReply(canonical: body)
         else {
-            throw Complaint(
+            throw CommandError(
                 "the issuer at \(paths.issuerSocket) doesn't answer, or is of an older version",
                 fix: "end the node (mesh node stop), and try again")
         }
-        if case .refused(let reason) = reply { throw Complaint(refusal: reason) }
+        if case .refused(let reason) = reply { throw CommandError(refusal: reason) }
     }
 }
 
-extension Complaint {
+extension CommandError {
     /// From words that have what is wrong and what to do, with a semicolon between.
     package init(refusal: String) {
         let parts = refusal.split(separator: ";", maxSplits: 1).map { String($0.drop { $0 == " " }) }

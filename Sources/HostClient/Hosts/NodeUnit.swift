@@ -18,8 +18,8 @@ package struct NodeUnit {
     ///
     /// - Returns: what is left to be typed, and by whom; nil where nothing is.
     package func enable() -> String? {
-        // A node of other folders is somebody's trial.
-        guard !hasOwnFolders, !isShared else { return nil }
+        // A node of other directories is somebody's trial.
+        guard !hasOwnDirectories, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return "after a reboot, have this host's start run: mesh-node"
         }
@@ -41,11 +41,11 @@ package struct NodeUnit {
 
     private var isUsable: Bool {
         let session = getenv("XDG_RUNTIME_DIR").map { String(cString: $0) } ?? ""
-        return !hasOwnFolders && unit.isInstalled
+        return !hasOwnDirectories && unit.isInstalled
             && access(unit.isRoot ? "/run/systemd/private" : session + "/systemd/private", F_OK) == 0
     }
 
-    private var hasOwnFolders: Bool {
+    private var hasOwnDirectories: Bool {
         [
             "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR", "XDG_STATE_HOME",
             "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
@@ -53,7 +53,7 @@ package struct NodeUnit {
     }
 
     private func isWanted(by target: String) -> Bool {
-        let folder = unit.isRoot ? "/etc/systemd/system" : "\(unit.home)/.config/systemd/user"
-        return access("\(folder)/\(target).wants/\(unit.name)", F_OK) == 0
+        let directory = unit.isRoot ? "/etc/systemd/system" : "\(unit.home)/.config/systemd/user"
+        return access("\(directory)/\(target).wants/\(unit.name)", F_OK) == 0
     }
 }

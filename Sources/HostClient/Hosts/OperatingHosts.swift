@@ -9,8 +9,8 @@ import Workloads
 package enum OperatingHosts {
     /// What helps on a host that lacks an operator's or a policy key.
     ///
-    /// - Parameter verb: by which a key is made here, and signed where the root is.
-    package static func advice(_ paths: MeshPaths, or verb: String) -> String {
+    /// - Parameter subcommand: by which a key is made here, and signed where the root is.
+    package static func advice(_ paths: MeshPaths, or subcommand: String) -> String {
         let domain = try? DomainManagers(paths)
         if let domain, domain.isRemoved { return domain.advice }
         let able = (domain?.hosts ?? []).filter {
@@ -18,7 +18,7 @@ package enum OperatingHosts {
         }
         let here = able.filter(\.isHere)
         if here.isEmpty, let wayOut = domain?.wayOut { return wayOut }
-        let key = "make a key here, which the holder of the domain's root signs: \(verb)"
+        let key = "make a key here, which the holder of the domain's root signs: \(subcommand)"
         guard let names = names(here.isEmpty ? able : here) else { return key }
         return "do it on \(names)\(here.isEmpty ? ", which doesn't answer now" : ""), or \(key)"
     }
@@ -34,7 +34,7 @@ package enum OperatingHosts {
         }
         guard let domain = try? DomainManagers(paths) else { return [] }
         guard !domain.isRemoved else {
-            return [.bad("host", "this host was removed", fix: DomainManagers.comeback)]
+            return [.bad("host", "this host was removed", fix: DomainManagers.startAtBoot)]
         }
         if let wayOut = domain.wayOut {
             return [
@@ -47,7 +47,7 @@ package enum OperatingHosts {
 
     /// An earlier release left the inviting host out until it applied something.
     private static func absence(_ paths: MeshPaths) -> [Finding] {
-        guard DomainHosts.couldTakePart(paths), FileStatus(paths.keptFolder(.domainStore)) == nil,
+        guard DomainHosts.couldTakePart(paths), FileStatus(paths.managedDirectory(.domainStore)) == nil,
             let host = ImageHost.ownName(paths)
         else { return [] }
         return [

@@ -11,7 +11,7 @@ import Workloads
 
 package enum OriginalHost {
     /// Where it answers; nil where it doesn't.
-    package static func place(of label: BackupLabel) throws(Complaint) -> Endpoint? {
+    package static func place(of label: BackupLabel) throws(CommandError) -> Endpoint? {
         let identity = label.identity
         let credential = Credential(
             certificate: identity.issuer, chain: [identity.issuer], bundle: identity.bundle,

@@ -12,44 +12,44 @@ import Workloads
 package struct RunningNode {
     private let paths: MeshPaths
 
-    package init(_ place: MeshDirectories) throws(Complaint) {
-        paths = place.paths
-        if let client = try NodeQuestion(paths) {
+    package init(_ directories: MeshDirectories) throws(CommandError) {
+        paths = directories.paths
+        if let client = try NodeQuery(paths) {
             try RunningNode.reload(client)
             return
         }
-        if !NodeUnit(paths).start() { try RunningNode.start(place) }
+        if !NodeUnit(paths).start() { try RunningNode.start(directories) }
         let deadline = monotonicMilliseconds() + 10_000
-        while try NodeQuestion(paths) == nil {
+        while try NodeQuery(paths) == nil {
             guard monotonicMilliseconds() < deadline else {
-                throw Complaint(
+                throw CommandError(
                     "mesh-node doesn't answer at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
             }
             usleep(2_000)
         }
     }
 
-    private static func reload(_ client: borrowing NodeQuestion) throws(Complaint) {
+    private static func reload(_ client: borrowing NodeQuery) throws(CommandError) {
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
             case .message(.status): return
             case .message(.refused(let reason)):
-                throw Complaint("the node refuses its config file: \(reason)", fix: "correct the errors")
+                throw CommandError("the node refuses its config file: \(reason)", fix: "correct the errors")
             case .message: continue
             case .end, .silence, .malformed:
-                throw Complaint("the node doesn't answer", fix: "see mesh node status")
+                throw CommandError("the node doesn't answer", fix: "see mesh node status")
             }
         }
     }
 
     /// In a session of its own, and with nothing of this process that a later launch would miss.
-    private static func start(_ place: MeshDirectories) throws(Complaint) {
-        // Folders that were named by options are the node's, too.
-        if let folder = place.runtimeFolder { setenv("MESH_RUNTIME_DIR", folder, 1) }
-        if let folder = place.stateFolder { setenv("MESH_STATE_DIR", folder, 1) }
+    private static func start(_ directories: MeshDirectories) throws(CommandError) {
+        // Directories that were named by options are the node's, too.
+        if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
+        if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
         guard let program = ProgramSearch.own("mesh-node") else {
-            throw Complaint(
+            throw CommandError(
                 "mesh-node is neither beside mesh nor on the PATH",
                 fix: "install all of mesh's programs together"
             )
@@ -61,11 +61,12 @@ package struct RunningNode {
         var start = ChildProcess([program], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
         (start.group, start.variables) = (.ownSession, environment())
         guard start.spawn() != nil else {
-            throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+            throw CommandError(
+                "\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
     }
 
-    /// As mesh-launch gives it to a node: by which folders and programs are found, and mesh's own.
+    /// As mesh-launch gives it to a node: by which directories and programs are found, and mesh's own.
     private static func environment() -> [String] {
         let kept = [
             "HOME", "PATH", "LANG", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
@@ -93,8 +94,8 @@ package struct RunningNode {
         case refused(String)
     }
 
-    private func ask(_ message: ClientMessage) throws(Complaint) -> Reply {
-        if let client = try NodeQuestion(paths) {
+    private func ask(_ message: ClientMessage) throws(CommandError) -> Reply {
+        if let client = try NodeQuery(paths) {
             client.send(message)
             while true {
                 switch client.receive(within: 10) {
@@ -106,33 +107,35 @@ package struct RunningNode {
                 break
             }
         }
-        throw Complaint("the node has ended, or doesn't answer", fix: "see \(paths.nodeLog)")
+        throw CommandError("the node has ended, or doesn't answer", fix: "see \(paths.nodeLog)")
     }
 
-    package func status() throws(Complaint) -> NodeStatus {
+    package func status() throws(CommandError) -> NodeStatus {
         switch try ask(.status) {
         case .status(let status): return status
-        case .refused(let reason): throw Complaint(refusal: reason)
+        case .refused(let reason): throw CommandError(refusal: reason)
         }
     }
 
     /// Has the node let in who knows the secret. It listens once it has a certificate.
-    package func expect(_ secret: InvitationSecret, for span: MonotonicTime.Span) throws(Complaint) {
+    package func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(CommandError)
+    {
         let deadline = monotonicMilliseconds() + 10_000
         while true {
-            guard case .refused(let reason) = try ask(.invite(secret, for: span)) else { return }
+            guard case .refused(let reason) = try ask(.invite(secret, for: duration)) else { return }
             let problem = try status().configurationProblem
             guard problem.isEmpty, monotonicMilliseconds() < deadline else {
                 throw problem.isEmpty
-                    ? Complaint(refusal: reason)
-                    : Complaint("no host could come: \(problem)", fix: "see \(paths.nodeConfigurationFile)")
+                    ? CommandError(refusal: reason)
+                    : CommandError(
+                        "no host could come: \(problem)", fix: "see \(paths.nodeConfigurationFile)")
             }
             usleep(10_000)
         }
     }
 
     /// Whether other hosts can connect to this one, as the inviting host has tried; nil where it hasn't said so.
-    package func isReachable(within seconds: Int) throws(Complaint) -> Bool? {
+    package func isReachable(within seconds: Int) throws(CommandError) -> Bool? {
         let deadline = monotonicMilliseconds() + seconds * 1000
         while monotonicMilliseconds() < deadline {
             if let isReachable = try status().isReachable { return isReachable }
@@ -142,7 +145,7 @@ package struct RunningNode {
     }
 
     /// Waits until another host's node is connected.
-    package func isLinked(within seconds: Int) throws(Complaint) -> Bool {
+    package func isLinked(within seconds: Int) throws(CommandError) -> Bool {
         let deadline = monotonicMilliseconds() + seconds * 1000
         while try status().neighbours == 0 {
             guard monotonicMilliseconds() < deadline else { return false }

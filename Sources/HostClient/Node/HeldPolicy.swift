@@ -10,12 +10,12 @@ import Workloads
 
 package enum HeldPolicy {
     /// Nil where the domain has none yet. Its signature is checked, as every reader does.
-    package static func read(_ paths: MeshPaths) throws(Complaint) -> SignedPolicy? {
+    package static func read(_ paths: MeshPaths) throws(CommandError) -> SignedPolicy? {
         try all(paths).standing.first
     }
 
     /// Also those that stand beside it, since they were signed on hosts that hadn't heard of each other.
-    package static func all(_ paths: MeshPaths) throws(Complaint) -> [SignedPolicy] {
+    package static func all(_ paths: MeshPaths) throws(CommandError) -> [SignedPolicy] {
         guard let files = try TrustFiles(paths) else { return [] }
         var policies: [SignedPolicy] = []
         for path in paths.policyFiles where FileStatus(path) != nil {
@@ -27,7 +27,7 @@ package enum HeldPolicy {
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
             } catch {
-                throw Complaint(
+                throw CommandError(
                     "\(path) can't be verified: \(error)",
                     fix: "end the node and remove it; a neighbour tells of it again, or sign again")
             }
@@ -36,7 +36,7 @@ package enum HeldPolicy {
     }
 
     /// What all of them say together, to judge by.
-    package static func compiled(_ paths: MeshPaths) throws(Complaint) -> CompiledPolicy? {
+    package static func compiled(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try all(paths)
         guard let first = policies.first, let document = PolicyDocument.joined(policies) else { return nil }
         return CompiledPolicy(document, head: first.head)

@@ -8,23 +8,23 @@ import SidecarProtocol
 import Workloads
 
 package struct PolicyLink: ~Copyable {
-    private let client: NodeQuestion
+    private let client: NodeQuery
 
     /// Nil where no node runs.
-    package init?(_ paths: MeshPaths) throws(Complaint) {
-        guard let client = try NodeQuestion(paths) else { return nil }
+    package init?(_ paths: MeshPaths) throws(CommandError) {
+        guard let client = try NodeQuery(paths) else { return nil }
         self.client = client
     }
 
     /// Hands a policy over, to the node or, where none runs, to the disk for the next one.
     ///
     /// - Returns: whether a node has it.
-    package static func send(_ policy: SignedPolicy, _ paths: MeshPaths) throws(Complaint) -> Bool {
+    package static func send(_ policy: SignedPolicy, _ paths: MeshPaths) throws(CommandError) -> Bool {
         if let link = try PolicyLink(paths) {
             try link.hand(over: policy)
             return true
         }
-        try KeyFiles.makeFolder(paths.policyFolder)
+        try KeyFiles.makeDirectory(paths.policyDirectory)
         try KeyFiles.replace(paths.policyFile, policy.encoded)
         // One that started meanwhile may have read what was there before.
         guard let link = try PolicyLink(paths) else { return false }
@@ -33,7 +33,7 @@ package struct PolicyLink: ~Copyable {
     }
 
     /// States the head, answers the node's requests, and returns once the node states the same head.
-    private func hand(over policy: SignedPolicy) throws(Complaint) {
+    private func hand(over policy: SignedPolicy) throws(CommandError) {
         client.send(.policy(.request(policy.head, offset: 0)))
         client.send(.policy(.head(policy.head)))
         let deadline = monotonicMilliseconds() + 30_000
@@ -41,19 +41,19 @@ package struct PolicyLink: ~Copyable {
             switch client.receive(within: 10) {
             case .message(.policy(.head(policy.head))): return
             case .message(.policy(.head(let head))) where head.epoch > policy.head.epoch:
-                throw Complaint(
+                throw CommandError(
                     "the node has a newer policy already, \(head)", fix: "look at it, and try again")
             case .message(.policy(.request(policy.head, let offset))): send(policy, from: Int(offset))
             case .message(.refused(let reason)):
-                throw Complaint("the node refuses the policy: \(reason)", fix: "nothing has changed")
+                throw CommandError("the node refuses the policy: \(reason)", fix: "nothing has changed")
             // What it was about to say to us anyhow.
             case .message: continue
             case .end, .silence, .malformed:
-                throw Complaint(
+                throw CommandError(
                     "the node takes no policy: it doesn't answer", fix: "see mesh node status")
             }
         }
-        throw Complaint("the node doesn't take the policy within 30 s", fix: "see its node.log")
+        throw CommandError("the node doesn't take the policy within 30 s", fix: "see its node.log")
     }
 
     private func send(_ policy: SignedPolicy, from offset: Int) {
@@ -72,7 +72,7 @@ package struct PolicyLink: ~Copyable {
     }
 
     /// Sends a beacon. False where the node has gone.
-    package func send(beacon: [UInt8]) throws(Complaint) -> Bool {
+    package func send(beacon: [UInt8]) throws(CommandError) -> Bool {
         client.send(.policy(.beacon(beacon)))
         // An answer to the question behind it says that the beacon was read.
         client.send(.status)
@@ -80,7 +80,7 @@ package struct PolicyLink: ~Copyable {
             switch client.receive(within: 5) {
             case .message(.status): return true
             case .message(.refused(let reason)):
-                throw Complaint(
+                throw CommandError(
                     "the node refuses the beacon: \(reason)", fix: "see mesh policy show, and the clock")
             case .message: continue
             case .end, .silence, .malformed: return false

@@ -51,13 +51,16 @@ package struct AppliedWorkload {
 extension AppliedWorkload {
     /// - Parameters:
     ///   - source: the file that it was read from.
-    ///   - folder: in which the program begins.
-    package init(_ configuration: WorkloadConfiguration, source: String, folder: String) {
+    ///   - directory: in which the program begins.
+    package init(_ configuration: WorkloadConfiguration, source: String, directory: String) {
         var spec = WorkloadSpec(
-            workload: configuration.workload, configuration: [], source: source, folder: folder)
-        (spec.health, spec.readiness) = (configuration.health, configuration.readiness)
-        (spec.restart, spec.needs) = (configuration.restart, configuration.needs)
-        (spec.place, spec.schedule) = (configuration.place, configuration.schedule)
+            workload: configuration.workload, configuration: [], source: source, directory: directory)
+        spec.health = configuration.health
+        spec.readiness = configuration.readiness
+        spec.restart = configuration.restart
+        spec.needs = configuration.needs
+        spec.placement = configuration.placement
+        spec.schedule = configuration.schedule
         spec.checks = configuration.programs.compactMap { ProgramChecks($0) }
         spec.keepsLog = configuration.log == nil
         self.init(spec: spec, configuration: configuration, generatedVolumes: [])
@@ -69,7 +72,7 @@ extension AppliedWorkload {
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
         var (spec, configuration) = (spec, configuration)
         // It is the order's.
-        configuration.place = PlaceSettings()
+        configuration.placement = PlacementSettings()
         spec.compiled = configuration.encoded()
         spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
         spec.statedLaunchVersion = former?.launchVersion ?? launchVersion
@@ -84,10 +87,10 @@ extension AppliedWorkload {
             key.copy(plain, &fixed)
         }
         var launch = WorkloadSpec(
-            workload: spec.workload, configuration: fixed.encoded(), source: "", folder: spec.folder)
-        (launch.environment, launch.preparation, launch.files) = (
-            spec.environment, spec.preparation, spec.files
-        )
+            workload: spec.workload, configuration: fixed.encoded(), source: "", directory: spec.directory)
+        launch.environment = spec.environment
+        launch.preparation = spec.preparation
+        launch.files = spec.files
         return launch.version(turn: spec.schedule.isSet ? 1 : 0)
     }
 }

@@ -9,14 +9,14 @@ import Workloads
 
 extension DomainHosts {
     /// Waits for the first status of each new host that may run workloads, so that a command decides with all hosts and their orders.
-    package func waitForNewHosts() throws(Complaint) {
+    package func waitForNewHosts() throws(CommandError) {
         guard scope == .domain else { return }
         let begin = monotonicMilliseconds()
         var isTold = false
         // The node knows which hosts are new, and doesn't report changes.
         try runner.wait(
             deadline: begin + DomainHosts.beginningMilliseconds, recheck: RunnerClient.clockRecheck
-        ) { () throws(Complaint) in
+        ) { () throws(CommandError) in
             let names = try silentNewHosts()
             if names.isEmpty { return true }
             let duration = monotonicMilliseconds() - begin
@@ -36,7 +36,7 @@ extension DomainHosts {
         return newHosts().contains { !heard.contains($0) }
     }
 
-    private func silentNewHosts() throws(Complaint) -> [String] {
+    private func silentNewHosts() throws(CommandError) -> [String] {
         let heard = try all().map(\.hostStatus.host)
         let silent = newHosts().filter { !heard.contains($0) }
         guard !silent.isEmpty else { return [] }

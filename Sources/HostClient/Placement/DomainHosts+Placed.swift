@@ -8,7 +8,7 @@ import SidecarProtocol
 import Workloads
 
 extension DomainHosts {
-    package func placed() throws(Complaint) -> PlacedList {
+    package func placed() throws(CommandError) -> PlacedList {
         guard case .placed(let list) = try ask(.placed) else { return PlacedList() }
         return list
     }
@@ -21,7 +21,7 @@ extension DomainHosts {
     /// Copies of a workload's volumes, on hosts that are gone, too.
     ///
     /// - Parameter home: where it has run last; the first of several that may be equally old.
-    package func copies(of volumes: [String], home: String, _ list: PlacedList) throws(Complaint)
+    package func copies(of volumes: [String], home: String, _ list: PlacedList) throws(CommandError)
         -> VolumeCopies
     {
         let former = list.formerStatuses
@@ -29,7 +29,7 @@ extension DomainHosts {
         let hosts = try all()
         var seen: [String: Int] = [:]
         if !former.isEmpty || hosts.contains(where: { !$0.isAlive }) {
-            for host in (try? NodeQuestion.hosts(runner.paths)) ?? [] {
+            for host in (try? NodeQuery.hosts(runner.paths)) ?? [] {
                 seen[host.name] = Int(host.lastSeen.seconds)
             }
         }

@@ -22,30 +22,34 @@ extension DomainHosts {
     ///   - isChange: one instance has to show that the new version works.
     package func waitUntilPlaced(
         _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false
-    ) throws(Complaint) -> Outcome {
+    ) throws(CommandError) -> Outcome {
         let begin = monotonicMilliseconds()
-        var (version, isTold) = (version, false)
-        return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(Complaint) -> Outcome? in
+        var version = version
+        var isTold = false
+        return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Outcome? in
             let view = try view()
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try replaced(name, version) }
             let progress = view.progress(of: name, in: scope, isChange: isChange)
             if progress.state == .done { return .runs(progress.running) }
-            let holdup = try progress.holdup.map { (holdup) throws(Complaint) in try resolved(holdup) }
-            let span = monotonicMilliseconds() - begin
-            if scope == .host || span > DomainHosts.answerMilliseconds,
-                let failure = try failure(of: name, progress, holdup, view)
+            let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
+                try resolved(waitReason)
+            }
+            let duration = monotonicMilliseconds() - begin
+            if scope == .host || duration > DomainHosts.answerMilliseconds,
+                let failure = try failure(of: name, progress, waitReason, view)
             {
                 return failure
             }
-            if isChange, span > Limits.trialSpan.milliseconds, !view.hasProved(name) {
+            if isChange, duration > Limits.trialDuration.milliseconds, !view.hasProved(name) {
                 return .failed(
                     "isn't ready by its new version after 10 min",
                     fix: "see mesh ps, or mesh rollback \(name)")
             }
-            if span > DomainHosts.silentMilliseconds, !isTold, holdup != nil || scope == .domain {
+            if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
                 isTold = true
-                let says = try holdup.map { (holdup) throws(Complaint) in "waits " + (try wording(of: holdup))
+                let says = try waitReason.map { (waitReason) throws(CommandError) in
+                    "waits " + (try wording(of: waitReason))
                 }
                 Notices.send("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
             }
@@ -54,11 +58,11 @@ extension DomainHosts {
     }
 
     /// Why the order of this version no longer holds.
-    private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(Complaint) -> Outcome {
+    private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(CommandError) -> Outcome {
         var found: (host: String, setback: Setback)?
         // Another host's status may come a moment after its order.
         try runner.wait(deadline: monotonicMilliseconds() + (scope == .host ? 10 : 1_000)) {
-            () throws(Complaint) in
+            () throws(CommandError) in
             found = try view().setbacks.first { _, setback in
                 setback.workload == name && setback.version == version && setback.hasReplaced
             }
@@ -82,17 +86,17 @@ extension DomainHosts {
     }
 
     /// Until no living host has an instance of these.
-    package func waitUntilEnded(_ names: [WorkloadName]) throws(Complaint) {
-        try runner.wait(deadline: nil) { () throws(Complaint) in
+    package func waitUntilEnded(_ names: [WorkloadName]) throws(CommandError) {
+        try runner.wait(deadline: nil) { () throws(CommandError) in
             try !all().contains { host in
-                host.isAlive && host.hostStatus.claims.keys.contains { names.contains($0.workload) }
+                host.isAlive && host.hostStatus.assignments.keys.contains { names.contains($0.workload) }
             }
         }
     }
 
     private func failure(
-        of name: WorkloadName, _ progress: Progress, _ holdup: Holdup?, _ view: HostPlacer
-    ) throws(Complaint) -> Outcome? {
+        of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer
+    ) throws(CommandError) -> Outcome? {
         let fix = scope == .host ? "see mesh ps, and its output" : "see mesh why \(name)"
         let answers = view.answers(to: name)
         var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
@@ -110,12 +114,12 @@ extension DomainHosts {
             reasons += unheard(answers).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
             if scope == .domain,
-                let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })
+                let waiting = try PendingWorkload.withoutLease(self).first(where: { $0.workload == name })
             {
                 return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
             }
-            guard let holdup, holdup.isStuck else { return nil }
-            return .failed("waits \(try wording(of: holdup))", fix: fix)
+            guard let waitReason, waitReason.isStuck else { return nil }
+            return .failed("waits \(try wording(of: waitReason))", fix: fix)
         }
         let rest =
             progress.former.isEmpty ? "" : " by the new version, and \(progress.former.count) as before"
@@ -124,10 +128,11 @@ extension DomainHosts {
     }
 
     /// One of this host's own workloads may need one of the domain's.
-    package func resolved(_ holdup: Holdup) throws(Complaint) -> Holdup {
-        guard scope == .host, case .need(let need, .unknown) = holdup, let domain = try? DomainHosts(runner)
+    package func resolved(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
+        guard scope == .host, case .need(let need, .unknown) = waitReason,
+            let domain = try? DomainHosts(runner)
         else {
-            return holdup
+            return waitReason
         }
         return .need(need, try domain.view().state(of: need, in: .domain))
     }

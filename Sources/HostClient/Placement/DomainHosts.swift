@@ -23,20 +23,26 @@ package struct DomainHosts {
     private var hasJustBegun = false
 
     /// This host alone, with the orders that are for no other.
-    package init(own runner: RunnerClient) { (self.runner, scope, key) = (runner, .host, nil) }
+    package init(own runner: RunnerClient) {
+        self.runner = runner
+        scope = .host
+        key = nil
+    }
 
     /// Nil where this host takes no part in a domain.
     ///
     /// - Parameters:
     ///   - begins: whether a host that could take part does so from now on.
-    ///   - hasGuests: whether others were just invited.
-    package init?(_ runner: RunnerClient, begins: Bool = false, hasGuests: Bool = false) throws {
+    ///   - hasPendingInvites: whether others were just invited.
+    package init?(_ runner: RunnerClient, begins: Bool = false, hasPendingInvites: Bool = false) throws {
         let paths = runner.paths
         let isPart = try runner.takesPart()
-        guard isPart || begins && (hasGuests || DomainHosts.couldTakePart(paths)) else { return nil }
+        guard isPart || begins && (hasPendingInvites || DomainHosts.couldTakePart(paths)) else { return nil }
         if !isPart { _ = try runner.ask(.takePart) }
         if begins { ImageHost.begin(runner) }
-        (self.runner, scope, hasJustBegun) = (runner, .domain, !isPart)
+        self.runner = runner
+        scope = .domain
+        hasJustBegun = !isPart
         key = try OperatorKey.own(paths)
     }
 
@@ -52,11 +58,11 @@ package struct DomainHosts {
         names.contains(.meshOwn) && names.count > 1
     }
 
-    package func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
+    package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
         try runner.ask(scope == .host ? .own(request) : request)
     }
 
-    package func all() throws(Complaint) -> [Host] {
+    package func all() throws(CommandError) -> [Host] {
         guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
         return hosts.compactMap { host in
             (try? HostStatus(canonical: host.hostStatus)).map { Host(hostStatus: $0, isAlive: host.isAlive) }
@@ -64,14 +70,14 @@ package struct DomainHosts {
     }
 
     /// A placer that knows what this host's does, for questions.
-    package func view() throws(Complaint) -> HostPlacer {
+    package func view() throws(CommandError) -> HostPlacer {
         HostPlacer(viewing: try placed(), try all().map { ($0.hostStatus, $0.isAlive) })
     }
 
     // MARK: Orders
 
     /// The order that holds about a workload; nil where none does.
-    package func order(of name: WorkloadName, former: Bool = false) throws(Complaint) -> PlacementOrder? {
+    package func order(of name: WorkloadName, former: Bool = false) throws(CommandError) -> PlacementOrder? {
         guard case .order(let bytes?) = try ask(former ? .formerOrder(name) : .order(name)) else {
             return nil
         }
@@ -81,7 +87,7 @@ package struct DomainHosts {
     }
 
     /// Workloads that some hosts run by an order of a removed host.
-    package func orphans() throws(Complaint) -> Set<WorkloadName> {
+    package func orphans() throws(CommandError) -> Set<WorkloadName> {
         Set(
             try all().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }.map(
                 \.workload))
@@ -89,7 +95,7 @@ package struct DomainHosts {
 
     /// - Parameter fallback: holds in its place should its version fail before it has proved itself.
     package func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil)
-        throws(Complaint)
+        throws(CommandError)
     {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
@@ -106,10 +112,10 @@ package struct DomainHosts {
         _ = try ask(.placeFormer(try encoded(next)))
     }
 
-    private func encoded(_ order: PlacementOrder) throws(Complaint) -> [UInt8] {
+    private func encoded(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
         guard scope == .domain else { return order.unsigned() }
         guard let key else {
-            throw Complaint(
+            throw CommandError(
                 "this host has no operator's key, by which others would follow it",
                 fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
         }
@@ -117,8 +123,9 @@ package struct DomainHosts {
     }
 
     /// A workload by the name that somebody types; nil where there is none.
-    package func workload(called text: String) throws(Complaint) -> WorkloadName? {
-        let (names, text) = (try placed().works.map(\.workload), InstanceName(text).workload)
+    package func workload(called text: String) throws(CommandError) -> WorkloadName? {
+        let names = try placed().works.map(\.workload)
+        let text = InstanceName(text).workload
         if let exact = names.first(where: { [text, "default/\(text)"].contains($0.description) }) {
             return exact
         }
@@ -127,11 +134,11 @@ package struct DomainHosts {
     }
 
     /// Until this host knows what the others say: a moment after it has begun to take part.
-    package func waitUntilHeard() throws(Complaint) {
+    package func waitUntilHeard() throws(CommandError) {
         let deadline = monotonicMilliseconds() + DomainHosts.beginningMilliseconds
-        let isHeard = try runner.wait(deadline: deadline) { () throws(Complaint) in try !all().isEmpty }
+        let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !all().isEmpty }
         if isHeard { return try waitForOthers() }
-        throw Complaint(
+        throw CommandError(
             "this host's part of the domain's state doesn't begin",
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
@@ -143,18 +150,18 @@ package struct DomainHosts {
 
     /// As the node knows them; none where it doesn't answer.
     func otherHosts() -> [KnownHost] {
-        ((try? NodeQuestion.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
+        ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
 
     /// How long a busy host may take to begin its part of the domain's state.
     static let beginningMilliseconds = 30_000
 
     /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
-    private func waitForOthers() throws(Complaint) {
+    private func waitForOthers() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
         let deadline = monotonicMilliseconds() + 3_000
-        try runner.wait(deadline: deadline) { () throws(Complaint) in try all().count > expected }
+        try runner.wait(deadline: deadline) { () throws(CommandError) in try all().count > expected }
     }
 
     /// This host's runner's, where it runs and takes part; nothing is started for it.
@@ -164,8 +171,8 @@ package struct DomainHosts {
     }
 
     /// The domain's, or this host alone where it is in none.
-    package static func needed(_ place: MeshDirectories) throws -> DomainHosts {
-        let runner = try RunnerClient.started(place)
+    package static func needed(_ directories: MeshDirectories) throws -> DomainHosts {
+        let runner = try RunnerClient.started(directories)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)
         try hosts.waitUntilHeard()
         try hosts.waitForNewHosts()

@@ -8,7 +8,7 @@ package enum HostDuty {
     package static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
         let all = try hosts.all()
         guard let host = all.first(where: { $0.hostStatus.host == name }) else {
-            throw Complaint(
+            throw CommandError(
                 "no host \"\(name)\" takes part",
                 fix: "there are \(all.map(\.hostStatus.host).joined(separator: ", "))")
         }
@@ -26,11 +26,11 @@ package enum HostDuty {
             return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
         }
         let elsewhere = Set(
-            try hosts.all().filter(\.isAlive).flatMap { $0.hostStatus.claims.keys.map(\.workload) })
+            try hosts.all().filter(\.isAlive).flatMap { $0.hostStatus.assignments.keys.map(\.workload) })
         return claims.filter { !elsewhere.contains($0) && !IdentityPattern.meshOwn.matches($0) }
     }
 
     package static func claims(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        Set(try hostStatus(of: host, hosts).claims.keys.map(\.workload)).sorted()
+        Set(try hostStatus(of: host, hosts).assignments.keys.map(\.workload)).sorted()
     }
 }

@@ -16,10 +16,10 @@ package struct OperatorKey {
     package static func own(_ paths: MeshPaths) throws -> OperatorKey? {
         guard let files = try TrustFiles(paths) else { return nil }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
-        for folder in paths.keyFolders where FileStatus(folder + "/placement.cert") != nil {
+        for directory in paths.keyDirectories where FileStatus(directory + "/placement.cert") != nil {
             let bytes = try FileContent.read(
-                folder + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
-            let key = SigningKeyPair(seed: try KeyFiles.key(folder + "/placement.key"))
+                directory + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
+            let key = SigningKeyPair(seed: try KeyFiles.key(directory + "/placement.key"))
             if let certificate = try? Certificate(canonical: bytes),
                 objection(certificate, key.publicKey, files.bundle, revoked) == nil
             {
@@ -45,7 +45,7 @@ package struct OperatorKey {
 
     /// This host's, made where it is missing or was revoked.
     package static func pair(_ paths: MeshPaths) throws -> SigningKeyPair {
-        try KeyFiles.makeFolder(paths.policyKeyFolder)
+        try KeyFiles.makeDirectory(paths.policyKeyDirectory)
         if FileStatus(paths.placementKeyFile) != nil {
             let pair = SigningKeyPair(seed: try KeyFiles.key(paths.placementKeyFile))
             if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
@@ -87,8 +87,8 @@ package struct OperatorKey {
     }
 
     /// The same order in the place of one that another key has signed, and no later than that takes.
-    package func signedAnew(_ order: PlacementOrder) -> [UInt8] {
-        order.signedAnew(by: key, certificate: certificate, in: bundle)
+    package func signedAgain(_ order: PlacementOrder) -> [UInt8] {
+        order.signedAgain(by: key, certificate: certificate, in: bundle)
     }
 
     /// An order with the next number after this one.
@@ -97,14 +97,14 @@ package struct OperatorKey {
     {
         var order = PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject)
         order.isPause = isPause
-        return signedAnew(order)
+        return signedAgain(order)
     }
 }
 
 extension MeshPaths {
     /// Where this host's operator's and policy keys may lie: those of its user, and those that the shared node has got.
-    package var keyFolders: [String] {
-        policyKeyFolder == policyFolder ? [policyFolder] : [policyKeyFolder, policyFolder]
+    package var keyDirectories: [String] {
+        policyKeyDirectory == policyDirectory ? [policyDirectory] : [policyKeyDirectory, policyDirectory]
     }
 }
 

@@ -54,7 +54,7 @@ extension BudgetWait {
         let wanted =
             "\(rule.spelling) of \(total) " + (rule.isMissing ? "may be missing" : "are to stay ready")
         return "\(wanted), and \(ready) are" + (rule.isMissing ? " ready" : "")
-            + (isForGood ? ", so that none can go" : "")
+            + (isPermanent ? ", so that none can go" : "")
     }
 }
 
@@ -63,7 +63,8 @@ extension Setback {
     ///
     /// - Parameter host: that tells of it; nil where there is one alone.
     package func wording(on host: String?) -> String {
-        let (place, back) = (host.map { "on \($0) " } ?? "", "; the former version is back")
+        let place = host.map { "on \($0) " } ?? ""
+        let back = "; the former version is back"
         return switch cause {
         case .ended(let end): "\(place)ended with \(end)\(back)"
         case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).behindColon)\(back)"
@@ -84,11 +85,11 @@ extension DomainHosts {
     }
 
     /// Each host's answer to a workload, for people who ask.
-    package func opinions(of name: WorkloadName) throws(Complaint) -> [Opinion] {
+    package func opinions(of name: WorkloadName) throws(CommandError) -> [Opinion] {
         let view = try view()
         var wait = ""
-        if let holdup = view.holdup(of: name, in: scope), case .need = holdup {
-            wait = ", and waits " + (try wording(of: try resolved(holdup)))
+        if let waitReason = view.waitReason(of: name, in: scope), case .need = waitReason {
+            wait = ", and waits " + (try wording(of: try resolved(waitReason)))
         }
         return view.answers(to: name).map { answer in
             Opinion(host: answer.host, says: answer.wording + (answer.isWilling ? wait : ""))
@@ -96,8 +97,8 @@ extension DomainHosts {
     }
 
     /// Behind `waits`: `for shop/db to be healthy, which is starting`.
-    package func wording(of holdup: Holdup) throws(Complaint) -> String {
-        switch holdup {
+    package func wording(of waitReason: WaitReason) throws(CommandError) -> String {
+        switch waitReason {
         case .need(let need, let state):
             let how = try wording(of: state, need)
             return need.wording + (how.isEmpty ? "" : ", which \(how)")
@@ -108,7 +109,7 @@ extension DomainHosts {
         }
     }
 
-    private func wording(of state: Holdup.Needed, _ need: Need) throws(Complaint) -> String {
+    private func wording(of state: WaitReason.Needed, _ need: Need) throws(CommandError) -> String {
         switch state {
         case .unknown: return scope == .host ? "isn't managed here" : "the domain doesn't have"
         case .stopped: return "was stopped"
@@ -125,7 +126,7 @@ extension DomainHosts {
     }
 
     /// `ended with exit code 3: no config`, `is unhealthy: status 503`.
-    package func wording(ofFailed instance: PlacedInstance) throws(Complaint) -> String {
+    package func wording(ofFailed instance: PlacedInstance) throws(CommandError) -> String {
         let kept = try details(of: instance)
         if instance.claim.signs.contains(.unhealthy) {
             return "is unhealthy" + (kept?.health?.reason).behindColon
@@ -134,7 +135,7 @@ extension DomainHosts {
     }
 
     /// Nil for an instance on another host.
-    private func details(of instance: PlacedInstance) throws(Complaint) -> ManagedWorkload? {
+    private func details(of instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
         guard try placed().host == instance.host else { return nil }
         return try runner.list().first { $0.slot == instance.slot }
     }

@@ -12,10 +12,10 @@ package struct StoredAlerts {
     package let settings: AlertSettings
     package let status: AlertStatus
 
-    package init(_ paths: MeshPaths) throws(Complaint) {
-        guard access(paths.alertsFolder, R_OK | X_OK) == 0 || errno == ENOENT else {
-            throw Complaint(
-                "\(paths.alertsFolder) can't be read: \(errorText(errno))",
+    package init(_ paths: MeshPaths) throws(CommandError) {
+        guard access(paths.alertsDirectory, R_OK | X_OK) == 0 || errno == ENOENT else {
+            throw CommandError(
+                "\(paths.alertsDirectory) can't be read: \(errorText(errno))",
                 fix: "run this as the user whose mesh it is")
         }
         func read(_ file: String) -> [UInt8]? { FileBytes.read(file, limit: Limits.alertFileBytesMaximum) }

@@ -7,31 +7,31 @@ import Workloads
 
 extension Instance {
     /// How its programs are, where it has several.
-    package static func programs(ofLauncher launcher: Int32, in paths: MeshPaths) -> [ProgramStanding] {
-        let bytes = folder(ofLauncher: launcher, in: paths).flatMap { folder in
-            try? FileContent.read(folder + "/" + MeshPaths.programsName, atMost: 1 << 16)
+    package static func programs(ofLauncher launcher: Int32, in paths: MeshPaths) -> [ProgramStatus] {
+        let bytes = directory(ofLauncher: launcher, in: paths).flatMap { directory in
+            try? FileContent.read(directory + "/" + MeshPaths.programsName, atMost: 1 << 16)
         }
-        return bytes.flatMap { ProgramStanding.read($0) } ?? []
+        return bytes.flatMap { ProgramStatus.read($0) } ?? []
     }
 
-    package static func folder(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
-        folders(in: paths).first { launch(in: $0)?.process == UInt64(launcher) }
+    package static func directory(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
+        directories(in: paths).first { launch(in: $0)?.process == UInt64(launcher) }
     }
 
     /// Its launcher, and when that began, in milliseconds since 1970.
-    static func launch(in folder: String) -> (process: UInt64, begun: UInt64)? {
-        guard let record = try? FileContent.read(folder + "/launch", atMost: 4096),
+    static func launch(in directory: String) -> (process: UInt64, begun: UInt64)? {
+        guard let record = try? FileContent.read(directory + "/launch", atMost: 4096),
             let fields = try? CBORFields(array: CBOR(canonical: record)), let process = fields[0]?.asUnsigned
         else { return nil }
         return (process, fields[2]?.asUnsigned ?? 0)
     }
 
-    /// From 0 on; nil where no runner keeps it. The runner's folders tell it, since a runner renumbers running instances.
+    /// From 0 on; nil where no runner keeps it. The runner's directories tell it, since a runner renumbers running instances.
     var number: UInt32? {
         guard let paths, let name = try? WorkloadName(argument: workload),
-            let launcher = Instance.launch(in: folder)?.process
+            let launcher = Instance.launch(in: directory)?.process
         else { return nil }
-        let parent = FilePath.folder(of: paths.keptFolder(name))
+        let parent = FilePath.directory(of: paths.managedDirectory(name))
         for entry in entries(of: parent) where InstanceName(entry).workload == name.name {
             let record = (try? FileContent.read("\(parent)/\(entry)/launch", atMost: 256)) ?? []
             if record.starts(with: "\(launcher) ".utf8) { return InstanceName(entry).number ?? 0 }

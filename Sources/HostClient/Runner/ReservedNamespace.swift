@@ -27,7 +27,7 @@ package enum ReservedNamespace {
     /// - Parameter sources: the file of each workload.
     package static func intruders(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
         let found = sources.filter { IdentityPattern.meshOwn.matches($0.key) && $0.value.hasPrefix("/") }
-        return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.door))
+        return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.portRelay))
     }
 
     package static func intruders(among works: [PlacedList.Work]) -> Set<WorkloadName> {
@@ -36,7 +36,7 @@ package enum ReservedNamespace {
 
     /// For `mesh check`.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        let specs = StoredOrders.specs(in: paths).filter { $0.value.typed?.isDoor != true }
+        let specs = StoredOrders.specs(in: paths).filter { $0.value.typed?.isPortRelay != true }
         let names = intruders(among: specs.mapValues(\.source)).sorted().map(\.description)
         guard !names.isEmpty else { return [] }
         return [

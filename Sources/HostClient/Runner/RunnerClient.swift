@@ -8,14 +8,14 @@ import SystemIO
 import Workloads
 
 package final class RunnerClient {
-    /// Once the runner serves: its first start may have moved the runtime folder (`MeshPaths`).
+    /// Once the runner serves: its first start may have moved the runtime directory (`MeshPaths`).
     package let paths: MeshPaths
     private let connection: FrameConnection
     /// By their requests; nil while each request goes to the runner.
     private var answers: [[UInt8]: RunnerAnswer]?
 
     /// Nil where no runner runs.
-    package init?(_ paths: MeshPaths) throws(Complaint) {
+    package init?(_ paths: MeshPaths) throws(CommandError) {
         guard
             let connection = try FrameConnection(
                 paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)
@@ -30,20 +30,20 @@ package final class RunnerClient {
     private static let noStartName = "MESH_STARTS_NO_RUNNER"
 
     /// The runner, started if need be.
-    package static func started(_ place: MeshDirectories) throws(Complaint) -> RunnerClient {
-        if let client = try current(place.paths) { return client }
+    package static func started(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
+        if let client = try current(directories.paths) { return client }
         guard getenv(noStartName) == nil else {
-            throw Complaint("mesh-runner isn't running", fix: "mesh ps on the host starts it")
+            throw CommandError("mesh-runner isn't running", fix: "mesh ps on the host starts it")
         }
-        let hadNode = try NodeQuestion(place.paths) != nil
-        let client = try begun(place)
+        let hadNode = try NodeQuery(directories.paths) != nil
+        let client = try begun(directories)
         // A first runner ends the login session's node, for which other hosts may be waiting.
-        if hadNode, try NodeQuestion(place.paths) == nil { _ = try RunningNode(place) }
+        if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNode(directories) }
         return client
     }
 
     /// Nil where no runner runs. One of an earlier release is ended first; its programs go on, and the next one finds them.
-    private static func current(_ paths: MeshPaths) throws(Complaint) -> RunnerClient? {
+    private static func current(_ paths: MeshPaths) throws(CommandError) -> RunnerClient? {
         guard let client = try RunnerClient(paths) else { return nil }
         let process = client.connection.peer
         client.connection.send(RunnerRequest.own(.orderAfter("~")).encoded())
@@ -57,41 +57,43 @@ package final class RunnerClient {
         return nil
     }
 
-    private static func begun(_ place: MeshDirectories) throws(Complaint) -> RunnerClient {
-        if Comeback().startUnit() {
+    private static func begun(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
+        if StartAtBoot().startUnit() {
             // The service manager doesn't wait until it listens.
             for _ in 0..<500 {
-                if let client = try RunnerClient(place.paths) { return client }
+                if let client = try RunnerClient(directories.paths) { return client }
                 usleep(10_000)
             }
         }
-        try start(place)
-        guard let client = try RunnerClient(place.paths) else {
-            throw Complaint(
-                "mesh-runner has started, and doesn't answer at \(place.paths.runnerSocket)",
-                fix: "see \(place.paths.runnerLog)")
+        try start(directories)
+        guard let client = try RunnerClient(directories.paths) else {
+            throw CommandError(
+                "mesh-runner has started, and doesn't answer at \(directories.paths.runnerSocket)",
+                fix: "see \(directories.paths.runnerLog)")
         }
         return client
     }
 
     /// The runner where something is kept, if only on the disk; nil where nothing is.
-    package static func ofKept(_ place: MeshDirectories) throws(Complaint) -> RunnerClient? {
-        if let client = try current(place.paths) { return client }
-        let folders = [place.paths.keptFolder, place.paths.ordersFolder(.host)]
-        return folders.allSatisfy { entries(of: $0).isEmpty } ? nil : try started(place)
+    package static func connectIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
+        -> RunnerClient?
+    {
+        if let client = try current(directories.paths) { return client }
+        let directoryPaths = [directories.paths.managedDirectory, directories.paths.ordersDirectory(.host)]
+        return directoryPaths.allSatisfy { entries(of: $0).isEmpty } ? nil : try started(directories)
     }
 
     /// From now on no request is sent twice: for a command that only looks, and waits for no change.
     package func keepAnswers() { answers = [:] }
 
-    package func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
+    package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
         let bytes = request.encoded()
         if let answer = answers?[bytes] { return answer }
         connection.send(bytes)
         guard case .frame(let body) = connection.receive(within: 30),
             let answer = try? RunnerAnswer(canonical: body)
         else {
-            throw Complaint(
+            throw CommandError(
                 "mesh-runner at \(paths.runnerSocket) doesn't answer",
                 fix: "try again, or see \(paths.runnerLog)")
         }
@@ -99,27 +101,27 @@ package final class RunnerClient {
             answers?[bytes] = answer
             return answer
         }
-        throw Complaint(why, fix: fix.isEmpty ? "see \(paths.runnerLog)" : fix)
+        throw CommandError(why, fix: fix.isEmpty ? "see \(paths.runnerLog)" : fix)
     }
 
     /// Whether this host decides together with others.
-    package func takesPart() throws(Complaint) -> Bool {
+    package func takesPart() throws(CommandError) -> Bool {
         guard case .order(let order) = try ask(.own(.order(.domainStore))) else { return false }
         return order != nil
     }
 
-    package func list() throws(Complaint) -> [ManagedWorkload] {
+    package func list() throws(CommandError) -> [ManagedWorkload] {
         guard case .list(let kept) = try ask(.list) else { return [] }
         return kept
     }
 
     /// mesh-runner goes into the background by itself, and ends here once it serves.
-    private static func start(_ place: MeshDirectories) throws(Complaint) {
-        // Folders that were named by options are the runner's, too.
-        if let folder = place.runtimeFolder { setenv("MESH_RUNTIME_DIR", folder, 1) }
-        if let folder = place.stateFolder { setenv("MESH_STATE_DIR", folder, 1) }
+    private static func start(_ directories: MeshDirectories) throws(CommandError) {
+        // Directories that were named by options are the runner's, too.
+        if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
+        if let directory = directories.stateDirectory { setenv("MESH_STATE_DIR", directory, 1) }
         guard let program = ProgramSearch.own("mesh-runner") else {
-            throw Complaint(
+            throw CommandError(
                 "mesh-runner is neither beside mesh nor on the PATH",
                 fix: "install all of mesh's programs together")
         }
@@ -127,10 +129,11 @@ package final class RunnerClient {
         start.variables = SecretSources.lastingVariables
         let status = start.run() ?? -1
         guard status >= 0 else {
-            throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+            throw CommandError(
+                "\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
         guard status == 0 else {
-            throw Complaint("mesh-runner can't serve", fix: "correct the errors above")
+            throw CommandError("mesh-runner can't serve", fix: "correct the errors above")
         }
     }
 }

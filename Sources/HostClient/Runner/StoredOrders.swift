@@ -44,14 +44,15 @@ package enum StoredOrders {
     /// Of all workloads, also of those that an earlier release keeps without an order.
     package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
         var specs: [WorkloadName: WorkloadSpec] = [:]
-        for namespace in entries(of: paths.keptFolder) {
-            for name in entries(of: "\(paths.keptFolder)/\(namespace)") {
+        for namespace in entries(of: paths.managedDirectory) {
+            for name in entries(of: "\(paths.managedDirectory)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
                 specs[workload] = WorkloadSpec.kept(workload, in: paths)
             }
         }
         for scope in [OrderScope.domain, .host] {
-            for key in entries(of: paths.ordersFolder(scope)) where key.hasPrefix(PlacementOrder.keyPrefix) {
+            for key in entries(of: paths.ordersDirectory(scope)) where key.hasPrefix(PlacementOrder.keyPrefix)
+            {
                 if let spec = order(key, scope, in: paths)?.spec { specs[spec.workload] = spec }
             }
         }
@@ -62,7 +63,7 @@ package enum StoredOrders {
 extension WorkloadSpec {
     /// The one that the first instance on this host follows; nil where there is none.
     package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        let path = paths.keptFolder(workload) + "/wish"
+        let path = paths.managedDirectory(workload) + "/wish"
         guard let bytes = try? FileContent.read(path, atMost: Limits.runnerFrameBytesMaximum),
             let spec = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0)
         else { return nil }

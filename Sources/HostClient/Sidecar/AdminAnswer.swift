@@ -3,15 +3,15 @@
 import HostSupport
 import Primitives
 
-package struct AdminQuestion: Sendable {
+package struct AdminQuery: Sendable {
     var method = "GET"
     var path: String
     var body: [UInt8] = []
 
-    package static func get(_ path: String) -> AdminQuestion { AdminQuestion(path: path) }
+    package static func get(_ path: String) -> AdminQuery { AdminQuery(path: path) }
 
-    package static func post(_ path: String, _ body: [UInt8] = []) -> AdminQuestion {
-        AdminQuestion(method: "POST", path: path, body: body)
+    package static func post(_ path: String, _ body: [UInt8] = []) -> AdminQuery {
+        AdminQuery(method: "POST", path: path, body: body)
     }
 
     var encoded: [UInt8] {

@@ -24,15 +24,15 @@ package enum AdminFailure: Error, Hashable {
 
 package enum AdminClient {
     /// How long a sidecar may take, in milliseconds.
-    @TaskLocal package static var patience = 2_000
+    @TaskLocal package static var timeout = 2_000
 
-    package static func ask(_ socket: String, _ request: AdminQuestion) -> Result<AdminAnswer, AdminFailure> {
+    package static func ask(_ socket: String, _ request: AdminQuery) -> Result<AdminAnswer, AdminFailure> {
         ask([(socket, request)])[0]
     }
 
     /// The answers, in the order of the questions.
     package static func ask(
-        _ questions: [(socket: String, request: AdminQuestion)], patience: Int = AdminClient.patience
+        _ questions: [(socket: String, request: AdminQuery)], timeout: Int = AdminClient.timeout
     ) -> [Result<AdminAnswer, AdminFailure>] {
         var calls: [HTTPClient.Call] = []
         let indices = questions.map { question -> Result<Int, AdminFailure> in
@@ -43,7 +43,7 @@ package enum AdminClient {
             calls.append(HTTPClient.Call(question.request.encoded, on: socket))
             return .success(calls.count - 1)
         }
-        calls = HTTPClient.run(calls, milliseconds: patience) {
+        calls = HTTPClient.run(calls, milliseconds: timeout) {
             $0.count > AdminAnswer.bytesMaximum || AdminAnswer.read($0, isEnd: false) != .incomplete
         }
         for call in calls { close(call.socket) }

@@ -15,12 +15,12 @@ package enum Destination: Equatable {
     /// `channel:orders.new`, `channel:orders.new@billing`.
     ///
     /// - Parameter namespace: the caller's, for a name that gives none.
-    package init(parsing text: String, namespace: String) throws(Complaint) {
+    package init(parsing text: String, namespace: String) throws(CommandError) {
         if let channel = try Destination.channel(text, namespace: namespace) {
             self = channel
             return
         }
-        let wrong = Complaint(
+        let wrong = CommandError(
             "\"\(text)\" is not TO:PORT",
             fix: "write web:8080, shop/web:53/udp, example.com:443 or channel:orders.new",
             exitCode: 64)
@@ -49,7 +49,7 @@ package enum Destination: Equatable {
         }
     }
     /// Nil where it is none: a workload may be called `channel`, too, and then has a port.
-    private static func channel(_ text: String, namespace: String) throws(Complaint) -> Destination? {
+    private static func channel(_ text: String, namespace: String) throws(CommandError) -> Destination? {
         let prefix = "channel:"
         guard text.hasPrefix(prefix) else { return nil }
         let rest = text.dropFirst(prefix.count)
@@ -57,7 +57,7 @@ package enum Destination: Equatable {
         let parts = rest.split(separator: "@", omittingEmptySubsequences: false).map(String.init)
         let name = parts.dropLast(parts.count > 1 ? 1 : 0).joined(separator: "@")
         guard !name.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(text)\" names no channel",
                 fix: "write channel:orders.new, or channel:orders.new@billing",
                 exitCode: 64)
@@ -69,7 +69,7 @@ package enum Destination: Equatable {
             let subscriber = try? WorkloadName(
                 namespace: ends.count == 2 ? ends[0] : namespace, name: ends[ends.count - 1])
         else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(parts[parts.count - 1])\" is no workload's name",
                 fix: "write the subscriber behind the last @, such as channel:orders.new@billing",
                 exitCode: 64)

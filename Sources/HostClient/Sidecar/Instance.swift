@@ -6,30 +6,31 @@ import Identity
 import Primitives
 import Workloads
 
-/// A running instance, as its folder and its sidecar tell of it.
+/// A running instance, as its directory and its sidecar tell of it.
 package struct Instance {
-    package let folder: String
+    package let directory: String
     /// The answer to `GET /status`, or why there is none.
     package let status: Result<JSON, AdminFailure>
     /// By which its number is found.
     package var paths: MeshPaths?
 
-    package init(folder: String, status: Result<JSON, AdminFailure>, paths: MeshPaths? = nil) {
-        self.folder = folder
+    package init(directory: String, status: Result<JSON, AdminFailure>, paths: MeshPaths? = nil) {
+        self.directory = directory
         self.status = status
         self.paths = paths
     }
 
-    package var socket: String { folder + "/" + MeshPaths.adminSocketName }
+    package var socket: String { directory + "/" + MeshPaths.adminSocketName }
 
-    /// The folder's name: the first 16 digits of the instance id.
+    /// The directory's name: the first 16 digits of the instance id.
     package var shortID: String {
-        String(folder[(folder.lastIndex(of: "/").map(folder.index(after:)) ?? folder.startIndex)...])
+        String(
+            directory[(directory.lastIndex(of: "/").map(directory.index(after:)) ?? directory.startIndex)...])
     }
 
     package var report: JSON { (try? status.get()) ?? .null }
 
-    /// `namespace/name`; from the configuration in the folder where the sidecar is silent.
+    /// `namespace/name`; from the configuration in the directory where the sidecar is silent.
     package var workload: String {
         report["workload"].text ?? configuration?.workload.description ?? "unknown"
     }
@@ -41,41 +42,41 @@ package struct Instance {
     package var label: String { String(id.prefix(8)) }
 
     package var configuration: WorkloadConfiguration? {
-        let path = folder + "/" + MeshPaths.configurationName
+        let path = directory + "/" + MeshPaths.configurationName
         let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum * 2)
         return bytes.flatMap { try? WorkloadConfiguration(canonical: $0) }
     }
 
     /// What the command line gave that started it.
     package var flags: LaunchFlags {
-        let path = folder + "/" + MeshPaths.flagsName
+        let path = directory + "/" + MeshPaths.flagsName
         let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum * 2)
         return bytes.flatMap { try? LaunchFlags(canonical: $0) } ?? LaunchFlags()
     }
 }
 
 extension Instance {
-    /// Every instance that runs, by workload and then by id. Folders of ended ones are passed over. Root
+    /// Every instance that runs, by workload and then by id. Directories of ended ones are passed over. Root
     /// sees those too that its launcher has started for other users.
-    package static func all(in paths: MeshPaths) throws(Complaint) -> [Instance] {
-        let folder = paths.instancesFolder
-        if access(folder, R_OK | X_OK) != 0, errno != ENOENT {
-            throw Complaint(
-                "the instances in \(folder) can't be read: \(errorText(errno))",
+    package static func all(in paths: MeshPaths) throws(CommandError) -> [Instance] {
+        let directory = paths.instancesDirectory
+        if access(directory, R_OK | X_OK) != 0, errno != ENOENT {
+            throw CommandError(
+                "the instances in \(directory) can't be read: \(errorText(errno))",
                 fix: "run this as the user whose mesh it is")
         }
-        let folders = folders(in: paths)
+        let directories = directories(in: paths)
         let answers = AdminClient.ask(
-            folders.map { ($0 + "/" + MeshPaths.adminSocketName, AdminQuestion.get("/status")) })
+            directories.map { ($0 + "/" + MeshPaths.adminSocketName, AdminQuery.get("/status")) })
         var instances: [Instance] = []
-        for (folder, answer) in zip(folders, answers) where answer != .failure(.gone) {
+        for (directory, answer) in zip(directories, answers) where answer != .failure(.gone) {
             let status = answer.flatMap { answer -> Result<JSON, AdminFailure> in
                 answer.json.map { .success($0) } ?? .failure(.malformed)
             }
-            instances.append(Instance(folder: folder, status: status, paths: paths))
+            instances.append(Instance(directory: directory, status: status, paths: paths))
         }
-        if instances.isEmpty, MeshPlace.isInsideWorkload {
-            throw Complaint(
+        if instances.isEmpty, MeshEnvironment.isInsideWorkload {
+            throw CommandError(
                 "this is inside a workload, which sees nothing of the mesh around it",
                 fix: "run mesh on the host")
         }
@@ -83,21 +84,21 @@ extension Instance {
     }
 
     /// Those of ended ones among them.
-    package static func folders(in paths: MeshPaths) -> [String] {
-        let own = entries(of: paths.instancesFolder).map { paths.instancesFolder + "/" + $0 }
+    package static func directories(in paths: MeshPaths) -> [String] {
+        let own = entries(of: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
         return geteuid() == 0 ? own + ofOtherUsers(paths) : own
     }
 
-    /// Folders of instances that were started with `user: NAME`. They are their users' own, who may put
+    /// Directories of instances that were started with `user: NAME`. They are their users' own, who may put
     /// there what they like: nothing is followed out of them.
     private static func ofOtherUsers(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
         return entries(of: top).flatMap { user -> [String] in
             guard let owner = uid_t(user) else { return [] }
             let instances = "\(top)/\(user)/instances"
-            return entries(of: instances).map { instances + "/" + $0 }.filter { folder in
-                let socket = folder + "/" + MeshPaths.adminSocketName
-                return isOwn(instances, S_IFDIR, owner) && isOwn(folder, S_IFDIR, owner)
+            return entries(of: instances).map { instances + "/" + $0 }.filter { directory in
+                let socket = directory + "/" + MeshPaths.adminSocketName
+                return isOwn(instances, S_IFDIR, owner) && isOwn(directory, S_IFDIR, owner)
                     && isOwn(socket, S_IFSOCK, owner)
             }
         }
@@ -109,19 +110,19 @@ extension Instance {
     }
 
     /// The instances of one workload: `name`, `namespace/name`; or one of them: `name.2`, or the beginning of its id.
-    package static func named(_ name: String, in paths: MeshPaths) throws(Complaint) -> [Instance] {
+    package static func named(_ name: String, in paths: MeshPaths) throws(CommandError) -> [Instance] {
         let all = try all(in: paths)
         let found = all.filter { $0.isCalled(name) }
         guard !found.isEmpty else {
             if case let others = all.filter({ $0.isCalled(InstanceName(name).workload) }), !others.isEmpty {
-                throw Complaint(
+                throw CommandError(
                     "the instance \"\(name)\" doesn't run on this host",
                     fix: "use one of: \(others.map(\.title).sorted().joined(separator: ", "))")
             }
             let running = Set(all.map(\.workload)).sorted()
             let near = Spelling.nearest(
                 to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
-            throw Complaint(
+            throw CommandError(
                 "no instance of \"\(name)\" runs in \(paths.runtime)",
                 fix: near.map { "did you mean \($0)?" }
                     ?? (running.isEmpty
@@ -129,7 +130,7 @@ extension Instance {
         }
         let workloads = Set(found.map(\.workload)).sorted()
         guard workloads.count == 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
             )
         }
@@ -153,7 +154,7 @@ extension Instance {
     package func workload(at address: String) -> WorkloadName? {
         guard let address = Instance.number(address),
             let bytes = try? FileContent.read(
-                folder + "/" + MeshPaths.addressesName, atMost: Instance.addressesBytesMaximum),
+                directory + "/" + MeshPaths.addressesName, atMost: Instance.addressesBytesMaximum),
             let table = try? VirtualAddresses(canonical: bytes)
         else { return nil }
         return table.v4(of: address).flatMap(table.workload(at:))

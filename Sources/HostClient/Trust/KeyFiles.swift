@@ -10,8 +10,8 @@ import SystemIO
 import Workloads
 
 package enum KeyFiles {
-    /// A folder of one's own, 0700; made where it is missing, with those above it.
-    package static func makeFolder(_ path: String) throws(Complaint) {
+    /// A directory of one's own, 0700; made where it is missing, with those above it.
+    package static func makeDirectory(_ path: String) throws(CommandError) {
         for index in path.indices.dropFirst() where path[index] == "/" {
             mkdir(String(path[..<index]), 0o700)
         }
@@ -24,7 +24,7 @@ package enum KeyFiles {
             }
         }
         let code = errno
-        throw Complaint(
+        throw CommandError(
             "the directory \(path) can't be used: \(errorText(code == 0 ? EPERM : code))",
             fix: code == ENOENT || code == EACCES
                 ? "make it yourself: mkdir -m 700 -p \(path)"
@@ -32,16 +32,16 @@ package enum KeyFiles {
     }
 
     /// Writes a new file, 0600; one that is there is never replaced.
-    package static func create(_ path: String, _ bytes: [UInt8]) throws(Complaint) {
+    package static func create(_ path: String, _ bytes: [UInt8]) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes) { handOver($0, at: path) } } catch {
-            throw complaint(error)
+            throw failure(error)
         }
     }
 
     /// Makes or replaces a file in one step, and waits for the disk.
-    package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(Complaint) {
+    package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(CommandError) {
         do { try FileBytes.replace(path, with: bytes, draft: draft) { handOver($0, at: path) } } catch {
-            throw complaint(error)
+            throw failure(error)
         }
     }
 
@@ -55,17 +55,18 @@ package enum KeyFiles {
         return true
     }
 
-    private static func complaint(_ error: FileError) -> Complaint {
+    private static func failure(_ error: FileError) -> CommandError {
         let reason: String = errorText(error.code)
         switch error.call {
         case "open":
-            return Complaint(
+            return CommandError(
                 "\(error.path) can't be made: \(reason)",
                 fix: error.code == EEXIST ? "name another file, or move that one away" : "check the directory"
             )
         case "rename":
-            return Complaint("\(error.path) can't be put in place: \(reason)", fix: "check the directory")
-        default: return Complaint("\(error.path) can't be written: \(reason)", fix: "make room on that disk")
+            return CommandError("\(error.path) can't be put in place: \(reason)", fix: "check the directory")
+        default:
+            return CommandError("\(error.path) can't be written: \(reason)", fix: "make room on that disk")
         }
     }
 
@@ -76,28 +77,28 @@ package enum KeyFiles {
     }
 
     /// 32 bytes that nobody else may read.
-    package static func key(_ path: String) throws(Complaint) -> SecretBytes {
+    package static func key(_ path: String) throws(CommandError) -> SecretBytes {
         var bytes = try FileContent.read(path, atMost: 33)
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
-            throw Complaint("\(path) isn't a key of 32 bytes", fix: "restore it from a backup")
+            throw CommandError("\(path) isn't a key of 32 bytes", fix: "restore it from a backup")
         }
         guard let status = FileStatus(path), status.permissions & 0o077 == 0 else {
-            throw Complaint("\(path) can be read by others", fix: "chmod 600 \(path)")
+            throw CommandError("\(path) can be read by others", fix: "chmod 600 \(path)")
         }
         return SecretBytes(copying: bytes)
     }
 
-    package static func random() throws(Complaint) -> SecretBytes {
+    package static func random() throws(CommandError) -> SecretBytes {
         var bytes = [UInt8](repeating: 0, count: 32)
         guard getentropy(&bytes, bytes.count) == 0 else {
-            throw Complaint("the kernel gives no random bytes: \(errorText(errno))", fix: "try again")
+            throw CommandError("the kernel gives no random bytes: \(errorText(errno))", fix: "try again")
         }
         defer { SecretMemory.wipe(&bytes) }
         return SecretBytes(copying: bytes)
     }
 
-    package static func serial() throws(Complaint) -> UInt64 {
+    package static func serial() throws(CommandError) -> UInt64 {
         try random().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) >> 1 } + 1
     }
 
@@ -105,8 +106,8 @@ package enum KeyFiles {
     package static func now() -> WallTime { WallTime(seconds: WallTime.current().seconds) }
 }
 
-/// The offline folder of a domain's root.
-package struct RootFolder {
+/// The offline directory of a domain's root.
+package struct RootDirectory {
     package let path: String
 
     package init(path: String) {
@@ -114,7 +115,7 @@ package struct RootFolder {
     }
 
     package var rootKeyFile: String { path + "/root.key" }
-    /// The trust folder of a manager that joined has its root under another name.
+    /// The trust directory of a manager that joined has its root under another name.
     package var signingKeyFile: String {
         let later = path + "/manager.key"
         return FileStatus(rootKeyFile) == nil && FileStatus(later) != nil ? later : rootKeyFile
@@ -122,10 +123,11 @@ package struct RootFolder {
     package var bundleFile: String { path + "/bundle" }
     package var discoveryKeyFile: String { path + "/discovery.key" }
 
-    package func bundle() throws(Complaint) -> TrustBundle {
+    package func bundle() throws(CommandError) -> TrustBundle {
         let bytes = try FileContent.read(bundleFile, atMost: Limits.trustBundleBytesMaximum + 1)
         do { return try TrustBundle(canonical: bytes) } catch {
-            throw Complaint("\(bundleFile) isn't a trust bundle: \(error)", fix: "restore it from a backup")
+            throw CommandError(
+                "\(bundleFile) isn't a trust bundle: \(error)", fix: "restore it from a backup")
         }
     }
 }

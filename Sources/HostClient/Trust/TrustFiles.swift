@@ -14,12 +14,12 @@ package struct TrustFiles {
     package let hasRootKey: Bool
 
     /// Nil where there is no trust domain yet.
-    package init?(_ paths: MeshPaths) throws(Complaint) {
+    package init?(_ paths: MeshPaths) throws(CommandError) {
         let path = paths.trustBundleFile
-        guard FileStatus(paths.trustFolder) != nil else { return nil }
+        guard FileStatus(paths.trustDirectory) != nil else { return nil }
         let bytes = try FileContent.read(path, atMost: Limits.trustBundleBytesMaximum + 1)
         do { bundle = try TrustBundle(canonical: bytes) } catch {
-            throw Complaint(
+            throw CommandError(
                 "\(path) isn't a trust bundle: \(error)", fix: "restore the directory from a backup",
                 exitCode: 1
             )

@@ -5,19 +5,19 @@ import Workloads
 extension PlacementOrder.Subject {
     /// Keeps the lease of the last order, or begins one. Voters never grant one epoch to two homes.
     func continuingLease(of last: WorkloadSpec?) -> Self {
-        guard case .run(var spec, let isStopped, let turn) = self, !spec.place.home.isEmpty else {
+        guard case .run(var spec, let isStopped, let turn) = self, !spec.placement.home.isEmpty else {
             return self
         }
-        var data = spec.place.data
-        data.leaseOrigin = last?.place.data.leaseOrigin ?? data.leaseOrigin
+        var data = spec.placement.data
+        data.leaseOrigin = last?.placement.data.leaseOrigin ?? data.leaseOrigin
         if data.takesOver, data.leaseOrigin == nil, !spec.volumes.isEmpty {
             data.leaseOrigin = LeaseOrigin(
-                host: spec.place.home, time: VolumeRecords.clock)
+                host: spec.placement.home, time: VolumeRecords.clock)
         }
-        if data.leaseOrigin != nil, let last, last.place.home != spec.place.home {
-            data.epoch = max(data.epoch, last.place.data.epoch + 1)
+        if data.leaseOrigin != nil, let last, last.placement.home != spec.placement.home {
+            data.epoch = max(data.epoch, last.placement.data.epoch + 1)
         }
-        spec.place.data = data
+        spec.placement.data = data
         return .run(spec, isStopped: isStopped, turn: turn)
     }
 }
@@ -25,7 +25,7 @@ extension PlacementOrder.Subject {
 extension PlacedList {
     /// Nil for a workload without `takeover`.
     package func lease(of name: WorkloadName, _ hosts: [DomainHosts.Host]) -> LeaseView? {
-        guard let work = works.first(where: { $0.workload == name }), let origin = work.place.data.lease
+        guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
         else {
             return nil
         }
@@ -34,7 +34,7 @@ extension PlacedList {
             living[host.hostStatus.host] = host.hostStatus.details.leases[name]
         }
         return LeaseView(
-            origin, term: LeaseTerm(epoch: work.place.data.epoch, holder: work.home), living: living,
+            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.home), living: living,
             off: Set(formerStatuses.map(\.host)))
     }
 }

@@ -23,7 +23,7 @@ package struct TakeoverReport {
     /// Nil for a group without `takeover`.
     ///
     /// - Parameter hosts: nil where this host is in no domain.
-    package init?(_ group: VolumeGroup, _ hosts: DomainHosts?) throws(Complaint) {
+    package init?(_ group: VolumeGroup, _ hosts: DomainHosts?) throws(CommandError) {
         guard group.takesOver else { return nil }
         let all = try hosts?.all() ?? []
         guard let hosts, !group.home.isEmpty, case let list = try hosts.placed(),
@@ -38,7 +38,8 @@ package struct TakeoverReport {
         let others = all.filter { $0.isAlive && $0.hostStatus.host != group.home }
         let voters = lease.voters.hosts.joined(separator: ", ")
         if lease.voters.hosts.count < 3 {
-            (text, fix) = ("no takeover yet: the voters are \(voters)", "three hosts have to answer once")
+            text = "no takeover yet: the voters are \(voters)"
+            fix = "three hosts have to answer once"
         } else if lease.answering.count(where: { $0 != group.home }) * 2 <= lease.voters.hosts.count {
             text = "no takeover now: of the voters \(voters), too few answer besides \(group.home)"
             fix = "bring the others back, or add a host"
@@ -77,7 +78,7 @@ package struct TakeoverReport {
 
     /// For `mesh plan` and `mesh apply`.
     package static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
-        let wanted = specs.filter { $0.place.data.takesOver && !$0.volumes.isEmpty }
+        let wanted = specs.filter { $0.placement.data.takesOver && !$0.volumes.isEmpty }
         guard !wanted.isEmpty else { return [] }
         let shortage = shortage(among: (try? DomainHosts.ofVolumes(paths)?.all()) ?? [])
         return wanted.map { spec in
@@ -94,9 +95,10 @@ package struct TakeoverReport {
 extension VolumeRecord.TakeoverNote {
     /// - Parameter host: the one that has the volume now.
     package func wording(on host: String) -> String {
-        let (ago, age) = (max(0, WallClock.now() - Int(time / 1_000)), Int((copyAge + 999) / 1_000))
-        return "\(host) took over from \(source) \(Amount.span(seconds: ago)) ago, with a copy that was"
-            + " \(Amount.span(seconds: age)) old; later writes stay on \(source)"
+        let ago = max(0, WallClock.now() - Int(time / 1_000))
+        let age = Int((copyAge + 999) / 1_000)
+        return "\(host) took over from \(source) \(Amount.duration(seconds: ago)) ago, with a copy that was"
+            + " \(Amount.duration(seconds: age)) old; later writes stay on \(source)"
     }
 
     package var json: JSON {

@@ -45,7 +45,7 @@ package struct VolumeCopies {
             let here = volumes.filter(hostStatus.volumes.contains)
             guard !here.isEmpty else { return nil }
             var times = here.compactMap { hostStatus.details.volumeTimes[$0].map { Int(clamping: $0) } }
-            let isUsed = hostStatus.claims.contains { slot, claim in
+            let isUsed = hostStatus.assignments.contains { slot, claim in
                 users.contains(slot.workload) && claim.standing != .completed
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
@@ -91,8 +91,8 @@ package struct VolumeCopies {
 
     /// `was last in use 12m05s ago`, or `is 42s old`
     package func wording(of copy: Copy) -> String {
-        if copy.held != nil { return "is \(Amount.span(seconds: age(of: copy))) old" }
-        return age(of: copy).map { "was last in use \(Amount.span(seconds: $0)) ago" }
+        if copy.held != nil { return "is \(Amount.duration(seconds: age(of: copy))) old" }
+        return age(of: copy).map { "was last in use \(Amount.duration(seconds: $0)) ago" }
             ?? "was in use at a time that isn't known"
     }
 
@@ -104,11 +104,13 @@ package struct VolumeCopies {
     }
 
     /// Whether a copy isn't older than somebody has typed.
-    package func isAccepted(_ copy: Copy, by text: String) throws(Complaint) -> Bool {
+    package func isAccepted(_ copy: Copy, by text: String) throws(CommandError) -> Bool {
         // For an age that nobody knows.
         if text == VolumeCopies.anyAge { return copy.usedAt == nil }
-        let span = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.span(text) }
-        return age(of: copy).map { $0 <= Int(span.milliseconds / 1_000) } ?? false
+        let duration = try PolicyGrammar.stated { () throws(ConfigurationError) in
+            try PolicyGrammar.duration(text)
+        }
+        return age(of: copy).map { $0 <= Int(duration.milliseconds / 1_000) } ?? false
     }
 
     static let anyAge = "any"

@@ -20,24 +20,26 @@ package struct VolumeGroup {
 
     package let members: [Member]
 
-    package var home: String { members[0].spec.place.home }
+    package var home: String { members[0].spec.placement.home }
     /// As `NAMESPACE/NAME`.
     package var volumes: [String] { Set(members.flatMap(\.spec.volumes)).sorted() }
     package var namespace: String { members[0].spec.workload.namespace }
     package var workloads: [String] { members.map(\.spec.workload.description) }
     package var title: String { workloads.joined(separator: ", ") }
     package var copies: Int {
-        max(takesOver ? 2 : 1, Int(clamping: members.map(\.spec.place.data.copies).max() ?? 1))
+        max(takesOver ? 2 : 1, Int(clamping: members.map(\.spec.placement.data.copies).max() ?? 1))
     }
-    package var takesOver: Bool { !volumes.isEmpty && members.contains(where: \.spec.place.data.takesOver) }
-    package var epoch: UInt64 { members.map(\.spec.place.data.epoch).max() ?? 0 }
+    package var takesOver: Bool {
+        !volumes.isEmpty && members.contains(where: \.spec.placement.data.takesOver)
+    }
+    package var epoch: UInt64 { members.map(\.spec.placement.data.epoch).max() ?? 0 }
 
     /// Pure.
     package static func all(of members: [Member]) -> [VolumeGroup] {
         var groups: [VolumeGroup] = []
         for member in members {
             func shares(_ group: VolumeGroup) -> Bool {
-                group.home == member.spec.place.home
+                group.home == member.spec.placement.home
                     && group.volumes.contains(where: member.spec.volumes.contains)
             }
             let joined = VolumeGroup(members: groups.filter(shares).flatMap(\.members) + [member])
@@ -54,11 +56,12 @@ package struct VolumeGroup {
 
     /// Whether the files of all members let them run there.
     package func fits(_ host: HostStatus) -> Bool {
-        members.allSatisfy { $0.spec.place.conditions.allSatisfy(host.meets) }
+        members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meets) }
     }
 
     package func claims(on host: HostStatus) -> [HostStatus.Assignment] {
-        host.claims.filter { slot, _ in members.contains { $0.spec.workload == slot.workload } }.map(\.value)
+        host.assignments.filter { slot, _ in members.contains { $0.spec.workload == slot.workload } }.map(
+            \.value)
     }
 
     /// The hosts that could have a copy, the best first: those that have one, then those with the least work. Pure.
@@ -66,7 +69,7 @@ package struct VolumeGroup {
         let volumes = volumes
         func rank(_ hostStatus: HostStatus) -> (Int, Int, String) {
             hostStatus.details.copies(of: volumes).isEmpty
-                ? (1, hostStatus.claims.count, hostStatus.host) : (0, 0, hostStatus.host)
+                ? (1, hostStatus.assignments.count, hostStatus.host) : (0, 0, hostStatus.host)
         }
         return hosts.filter(\.isAlive).map(\.hostStatus).filter { hostStatus in
             hostStatus.host != home && hostStatus.details.copiesVolumes && fits(hostStatus)
@@ -82,20 +85,21 @@ package struct VolumeGroup {
 
     /// Gives all members another home, in an epoch above all that any host has seen.
     package func rehome(on host: String, _ hosts: DomainHosts) throws {
-        let (list, all) = (try hosts.placed(), try hosts.all())
+        let list = try hosts.placed()
+        let all = try hosts.all()
         let former = list.formerStatuses
         let promised = members.compactMap { list.lease(of: $0.spec.workload, all)?.epoch }.max() ?? 0
         let seen = max(promised, VolumeGroup.highestEpoch(of: volumes, all.map(\.hostStatus) + former))
         for var member in members {
-            member.spec.place.home = host
-            if !volumes.isEmpty { member.spec.place.data.epoch = max(epoch, seen) + 1 }
+            member.spec.placement.home = host
+            if !volumes.isEmpty { member.spec.placement.data.epoch = max(epoch, seen) + 1 }
             try hosts.send(.run(member.spec, isStopped: member.isStopped, turn: member.turn))
         }
     }
 
     /// The data from which the service goes on by itself without its home; nil where a person has to decide.
     package func successor(_ all: [DomainHosts.Host], _ hosts: DomainHosts, _ list: PlacedList)
-        throws(Complaint)
+        throws(CommandError)
         -> VolumeCopies.Copy?
     {
         guard let copy = try hosts.copies(of: volumes, home: home, list).successor(of: home, isCopied: true),
@@ -109,7 +113,8 @@ package struct VolumeGroup {
 
 extension DomainHosts {
     /// - Parameter isWanted: which of the workloads with a home count.
-    package func groups(where isWanted: (PlacedList.Work) -> Bool = { !$0.volumes.isEmpty }) throws(Complaint)
+    package func groups(where isWanted: (PlacedList.Work) -> Bool = { !$0.volumes.isEmpty })
+        throws(CommandError)
         -> [VolumeGroup]
     {
         var members: [VolumeGroup.Member] = []
@@ -123,12 +128,12 @@ extension DomainHosts {
     }
 
     /// - Parameter text: `shop/data`, or `data` where one namespace has it.
-    package func group(withVolume text: String) throws(Complaint) -> VolumeGroup {
+    package func group(withVolume text: String) throws(CommandError) -> VolumeGroup {
         let all = try groups()
         let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
         guard found.count == 1 else {
             let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
-            throw Complaint(
+            throw CommandError(
                 found.isEmpty
                     ? "no service of the domain has a volume \"\(text)\""
                     : "\"\(text)\" means several volumes",

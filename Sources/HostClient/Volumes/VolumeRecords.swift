@@ -19,8 +19,8 @@ package struct VolumeRecords {
     package static var clock: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
 
     package var all: [VolumeRecord] {
-        entries(of: paths.volumeRecordsFolder).filter { !$0.contains(".") }.compactMap { name in
-            let bytes = try? FileContent.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)
+        entries(of: paths.volumeRecordsDirectory).filter { !$0.contains(".") }.compactMap { name in
+            let bytes = try? FileContent.read("\(paths.volumeRecordsDirectory)/\(name)", atMost: 1 << 16)
             return bytes.flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
         }
     }
@@ -36,15 +36,15 @@ package struct VolumeRecords {
     }
 
     package func write(_ record: VolumeRecord) throws {
-        try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
+        try PrivateDirectory.make(paths.volumeRecordsDirectory, in: paths)
         let draft = "\(file(record)).\(getpid())"
         try KeyFiles.replace(file(record), record.item.encoded(), draft: draft)
     }
 
     /// Changes the record of a volume, which several jobs may do at once.
     package func update(_ volume: String, _ change: (inout VolumeRecord) -> Void) throws {
-        try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
-        let lock = open(paths.volumeRecordsFolder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        try PrivateDirectory.make(paths.volumeRecordsDirectory, in: paths)
+        let lock = open(paths.volumeRecordsDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         flock(lock, LOCK_EX)
         let former = record(of: volume)
@@ -62,7 +62,7 @@ package struct VolumeRecords {
     }
 
     private func file(_ record: VolumeRecord) -> String {
-        "\(paths.volumeRecordsFolder)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecords.key(of: record.volumes))"
+        "\(paths.volumeRecordsDirectory)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecords.key(of: record.volumes))"
     }
 
     package static func key(of volumes: [String]) -> String {
@@ -72,5 +72,5 @@ package struct VolumeRecords {
 
 extension VolumeRecord {
     /// `42s`
-    package var age: String { Amount.span(seconds: max(0, WallClock.now() - Int(time / 1_000))) }
+    package var age: String { Amount.duration(seconds: max(0, WallClock.now() - Int(time / 1_000))) }
 }

@@ -8,14 +8,17 @@ package final class CopiedFile {
 
     package init(_ path: String, _ flags: Int32) throws {
         (self.path, descriptor) = (path, open(path, flags | O_CLOEXEC, 0o600))
-        guard descriptor >= 0 else { throw DiskRoom.failure(path) }
+        guard descriptor >= 0 else { throw DiskSpace.failure(path) }
     }
 
-    private init(descriptor: Int32, path: String) { (self.descriptor, self.path) = (descriptor, path) }
+    private init(descriptor: Int32, path: String) {
+        self.descriptor = descriptor
+        self.path = path
+    }
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    /// A file or folder in this folder, for reading. No link is followed, and no device opened.
+    /// A file or directory in this directory, for reading. No link is followed, and no device opened.
     package func child(_ name: [UInt8]) -> CopiedFile? {
         var status = stat()
         guard fstatat(descriptor, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
@@ -34,19 +37,19 @@ package final class CopiedFile {
     }
 
     package func resize(_ size: Int) throws {
-        guard ftruncate(descriptor, size) == 0 else { throw DiskRoom.failure(path) }
+        guard ftruncate(descriptor, size) == 0 else { throw DiskSpace.failure(path) }
     }
 
     /// Takes the room for a later write, and changes neither content nor size.
     package func reserve(_ count: Int, at offset: Int) throws {
-        guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskRoom.failure(path) }
+        guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskSpace.failure(path) }
     }
 
     package func write(_ bytes: [UInt8], at offset: Int) throws {
         // A short write says nothing of its reason.
         errno = ENOSPC
         guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
-            throw DiskRoom.failure(path)
+            throw DiskSpace.failure(path)
         }
     }
 
@@ -55,7 +58,7 @@ package final class CopiedFile {
             filled = max(0, pread(descriptor, buffer.baseAddress, count, offset))
         }
         guard bytes.count == count else {
-            throw Complaint("\(path) can't be read whole", fix: "check its disk")
+            throw CommandError("\(path) can't be read whole", fix: "check its disk")
         }
         return bytes
     }

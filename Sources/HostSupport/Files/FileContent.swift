@@ -3,10 +3,10 @@ import SystemIO
 
 /// `FileBytes`, with failures in the words of a command. A read stops at its limit.
 package enum FileContent {
-    package static func read(_ path: String, atMost limit: Int) throws(Complaint) -> [UInt8] {
+    package static func read(_ path: String, atMost limit: Int) throws(CommandError) -> [UInt8] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {
-            throw Complaint(
+            throw CommandError(
                 "\(path) can't be read: \(errorText(errno))", fix: "check its name and permissions",
                 exitCode: 2)
         }
@@ -14,32 +14,33 @@ package enum FileContent {
         return try read(descriptor, named: path, atMost: limit)
     }
 
-    package static func standardInput(atMost limit: Int) throws(Complaint) -> [UInt8] {
+    package static func standardInput(atMost limit: Int) throws(CommandError) -> [UInt8] {
         try read(STDIN_FILENO, named: "standard input", atMost: limit)
     }
 
     /// Up to `limit` bytes, or all there are.
-    package static func read(_ descriptor: Int32, named name: String, atMost limit: Int) throws(Complaint)
+    package static func read(_ descriptor: Int32, named name: String, atMost limit: Int) throws(CommandError)
         -> [UInt8]
     {
         guard let content = FileBytes.read(descriptor, upTo: limit) else {
-            throw Complaint(
+            throw CommandError(
                 "\(name) can't be read: \(errorText(errno))", fix: "give a plain file", exitCode: 2)
         }
         return content
     }
 
-    package static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
+    package static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.overwrite(path, with: bytes) } catch {
-            throw Complaint("\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
+            throw CommandError(
+                "\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
         }
     }
 }
 
 package enum StandardOutput {
-    package static func write(_ bytes: [UInt8]) throws(Complaint) {
+    package static func write(_ bytes: [UInt8]) throws(CommandError) {
         guard writeAll(STDOUT_FILENO, bytes) else {
-            throw Complaint(
+            throw CommandError(
                 "standard output can't be written: \(errorText(errno))", fix: "check where it leads")
         }
     }

@@ -1,8 +1,8 @@
 /// Paths as text.
 package enum FilePath {
-    package static func folder(of path: String) -> String {
-        let folder = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
-        return folder.isEmpty ? "/" : String(folder)
+    package static func directory(of path: String) -> String {
+        let directory = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
+        return directory.isEmpty ? "/" : String(directory)
     }
 }
 

@@ -2,20 +2,20 @@ import Workloads
 
 /// The directories of the mesh that a command is about. Nil stands for the caller's own.
 package struct MeshDirectories {
-    package let runtimeFolder: String?
-    package let stateFolder: String?
+    package let runtimeDirectory: String?
+    package let stateDirectory: String?
 
-    package init(runtimeFolder: String? = nil, stateFolder: String? = nil) {
-        self.runtimeFolder = runtimeFolder
-        self.stateFolder = stateFolder
+    package init(runtimeDirectory: String? = nil, stateDirectory: String? = nil) {
+        self.runtimeDirectory = runtimeDirectory
+        self.stateDirectory = stateDirectory
     }
 
     package var paths: MeshPaths {
         let own = MeshPaths.current()
         var paths = MeshPaths(
-            runtime: runtimeFolder ?? own.runtime, state: stateFolder ?? own.state, config: own.config,
+            runtime: runtimeDirectory ?? own.runtime, state: stateDirectory ?? own.state, config: own.config,
             cache: own.cache)
-        if stateFolder == nil { paths.findDomain() }
+        if stateDirectory == nil { paths.findDomain() }
         return paths
     }
 }

@@ -19,7 +19,7 @@ package enum SecretSources {
     /// Nil where it hasn't run.
     package static func known(_ command: SecretCommand) -> [UInt8]? { outputs.withLock { $0[command] } }
 
-    package static func output(of command: SecretCommand) throws(Complaint) -> [UInt8] {
+    package static func output(of command: SecretCommand) throws(CommandError) -> [UInt8] {
         if let known = known(command) { return known }
         let (status, output) = try run(command)
         let fix = "run it by hand, and see docs/SECRETS.md"
@@ -30,22 +30,24 @@ package enum SecretSources {
                 "has failed with exit code \(status >> 8)"
             } else if output.isEmpty { "has printed nothing" } else { nil }
         if let problem {
-            throw Complaint("\(command.subject): \(command.words[0]) \(problem)", fix: fix, exitCode: 2)
+            throw CommandError("\(command.subject): \(command.words[0]) \(problem)", fix: fix, exitCode: 2)
         }
         outputs.withLock { $0[command] = output }
         return output
     }
 
-    private static func run(_ command: SecretCommand) throws(Complaint) -> (status: Int32, output: [UInt8]) {
-        let (program, search) = (command.words[0], getenv("PATH").map { String(cString: $0) } ?? "")
-        guard ProgramSearch.find(program, folder: command.folder, searchPath: search) != nil else {
-            throw Complaint(
+    private static func run(_ command: SecretCommand) throws(CommandError) -> (status: Int32, output: [UInt8])
+    {
+        let program = command.words[0]
+        let search = getenv("PATH").map { String(cString: $0) } ?? ""
+        guard ProgramSearch.find(program, directory: command.directory, searchPath: search) != nil else {
+            throw CommandError(
                 "\(command.subject) needs the program \(program), which isn't here",
                 fix: "install it on this machine alone (docs/SECRETS.md)", exitCode: 2)
         }
-        let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.folder] + command.words
+        let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.directory] + command.words
         guard let (status, output) = ChildProcess(words).output(upTo: bytesMaximum + 1) else {
-            throw Complaint("/bin/sh can't be started: \(errorText(errno))", fix: "try again")
+            throw CommandError("/bin/sh can't be started: \(errorText(errno))", fix: "try again")
         }
         return (status, output)
     }

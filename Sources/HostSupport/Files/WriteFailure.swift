@@ -2,16 +2,16 @@ import Glibc
 
 /// Errors for a file that could not be written.
 package enum WriteFailure {
-    package static func full(_ title: String) -> Complaint {
-        Complaint(
+    package static func full(_ title: String) -> CommandError {
+        CommandError(
             "the disk is full, and \(title) isn't whole",
             fix: "make room: mesh image prune removes unused images, and mesh image remove NAME others")
     }
 
     /// By errno.
-    package static func unwritable(_ path: String, code: Int32 = errno) -> Complaint {
+    package static func unwritable(_ path: String, code: Int32 = errno) -> CommandError {
         code == ENOSPC || code == EDQUOT
             ? full(path)
-            : Complaint("\(path) can't be written: \(errorText(code))", fix: "check its directory")
+            : CommandError("\(path) can't be written: \(errorText(code))", fix: "check its directory")
     }
 }

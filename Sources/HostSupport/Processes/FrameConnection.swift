@@ -18,11 +18,11 @@ package struct FrameConnection: ~Copyable {
     /// Nil where nobody listens there.
     ///
     /// - Parameter name: of who should listen, for what is said of it.
-    package init?(_ path: String, of name: String, frameBytesMaximum: Int) throws(Complaint) {
+    package init?(_ path: String, of name: String, frameBytesMaximum: Int) throws(CommandError) {
         guard let socket = Socket.connected(to: path, isBlocking: true) else {
             let code = errno
             if [ENOENT, ECONNREFUSED, ENOTDIR].contains(code) { return nil }
-            throw Complaint(
+            throw CommandError(
                 "the \(name) at \(path) can't be reached: \(errorText(code))",
                 fix: "run this as the user whose mesh it is")
         }

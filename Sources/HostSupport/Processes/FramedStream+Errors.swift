@@ -7,7 +7,7 @@ import SystemIO
 extension FramedStream {
     package static func pair() throws -> (FramedStream, FramedStream) {
         guard let ends = Socket.pair(isBlocking: true) else {
-            throw Complaint(
+            throw CommandError(
                 "no socket can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
         }
         return (FramedStream(descriptor: ends.0), FramedStream(descriptor: ends.1))
@@ -21,12 +21,12 @@ extension FramedStream {
         do { return try read(atMost: limit) } catch { throw FramedStream.explained(error) }
     }
 
-    private static func explained(_ failure: Failure) -> Complaint {
+    private static func explained(_ failure: Failure) -> CommandError {
         switch failure {
-        case .timedOut: Complaint("it doesn't answer", fix: "see mesh hosts")
-        case .closed, .truncated: Complaint("the connection broke off", fix: "see mesh hosts")
+        case .timedOut: CommandError("it doesn't answer", fix: "see mesh hosts")
+        case .closed, .truncated: CommandError("the connection broke off", fix: "see mesh hosts")
         case .tooLong(let frame):
-            Complaint(
+            CommandError(
                 "a message has \(frame.byteCount) bytes, and \(frame.limit) is the limit",
                 fix: "install the same mesh everywhere")
         }

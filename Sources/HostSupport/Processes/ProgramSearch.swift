@@ -4,10 +4,10 @@ import Glibc
 
 package enum ProgramSearch {
     /// Of this executable, also once another has taken its place.
-    package static var ownFolder: String { folder(ofLink: "/proc/self/exe") ?? "/usr/local/bin" }
+    package static var ownDirectory: String { directory(ofLink: "/proc/self/exe") ?? "/usr/local/bin" }
 
-    /// The folder of the file to which a link leads.
-    package static func folder(ofLink link: String) -> String? {
+    /// The directory of the file to which a link leads.
+    package static func directory(ofLink link: String) -> String? {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = readlink(link, &buffer, buffer.count)
         let path = String(decoding: buffer[..<max(0, count)], as: UTF8.self)
@@ -16,14 +16,14 @@ package enum ProgramSearch {
 
     /// One of mesh's own programs: beside this one, else on the PATH.
     package static func own(_ name: String) -> String? {
-        let near = ownFolder + "/" + name
+        let near = ownDirectory + "/" + name
         if isProgram(near) { return near }
-        return find(name, folder: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
+        return find(name, directory: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
     }
 
-    /// What execvp(3) would run in that folder; nil where there is nothing.
-    package static func find(_ name: String, folder: String, searchPath: String) -> String? {
-        func whole(_ path: String) -> String { path.hasPrefix("/") ? path : "\(folder)/\(path)" }
+    /// What execvp(3) would run in that directory; nil where there is nothing.
+    package static func find(_ name: String, directory: String, searchPath: String) -> String? {
+        func whole(_ path: String) -> String { path.hasPrefix("/") ? path : "\(directory)/\(path)" }
         if name.contains("/") { return isProgram(whole(name)) ? whole(name) : nil }
         let list = searchPath.isEmpty ? "/usr/local/bin:/usr/bin:/bin" : searchPath
         return list.split(separator: ":", omittingEmptySubsequences: false)
@@ -31,15 +31,15 @@ package enum ProgramSearch {
     }
 
     private static func isProgram(_ path: String) -> Bool {
-        guard let status = FileStatus(path), !status.isFolder else { return false }
+        guard let status = FileStatus(path), !status.isDirectory else { return false }
         return access(path, X_OK) == 0
     }
 
-    package static var hasCurl: Bool { ProgramSearch.find("curl", folder: "/", searchPath: "") != nil }
+    package static var hasCurl: Bool { ProgramSearch.find("curl", directory: "/", searchPath: "") != nil }
 
-    package static func installed(_ name: String = "mesh") throws(Complaint) -> String {
+    package static func installed(_ name: String = "mesh") throws(CommandError) -> String {
         guard let program = ProgramSearch.own(name) else {
-            throw Complaint("\(name) isn't installed", fix: "install all of mesh together")
+            throw CommandError("\(name) isn't installed", fix: "install all of mesh together")
         }
         return program
     }

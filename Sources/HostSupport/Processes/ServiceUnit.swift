@@ -28,7 +28,7 @@ package struct ServiceUnit {
     /// Whether systemctl has done it.
     package func control(_ words: [String]) -> Bool {
         let searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
-        guard let program = ProgramSearch.find("systemctl", folder: "/", searchPath: searchPath) else {
+        guard let program = ProgramSearch.find("systemctl", directory: "/", searchPath: searchPath) else {
             return false
         }
         return ChildProcess([program] + (isRoot ? [] : ["--user"]) + words).run() == 0

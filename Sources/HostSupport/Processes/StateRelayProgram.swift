@@ -1,7 +1,7 @@
 /// The command line of the state relay, which orders store.
 package enum StateRelayProgram {
-    /// How a workload starts it; no verb of the command's own.
-    package static let verb = "state-relay"
+    /// How a workload starts it; a hidden subcommand.
+    package static let subcommand = "state-relay"
 
-    package static var command: [String] { [ProgramSearch.own("mesh") ?? "mesh", verb] }
+    package static var command: [String] { [ProgramSearch.own("mesh") ?? "mesh", subcommand] }
 }

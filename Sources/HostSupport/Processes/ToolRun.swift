@@ -8,17 +8,18 @@ package struct ToolRun {
     package let status: Int32
     /// What it wrote to standard output; empty where that was shown.
     package let output: [UInt8]
-    package let complaints: String
+    package let errorOutput: String
 
     package var hasSucceeded: Bool { status == 0 }
 
     /// A pipe in the place of one of the program's standard streams, and the code that serves its other end.
     package struct Pipe {
         let stream: Int32
-        let serve: (Int32) throws(Complaint) -> Void
+        let serve: (Int32) throws(CommandError) -> Void
 
-        package init(_ stream: Int32, serve: @escaping (Int32) throws(Complaint) -> Void) {
-            (self.stream, self.serve) = (stream, serve)
+        package init(_ stream: Int32, serve: @escaping (Int32) throws(CommandError) -> Void) {
+            self.stream = stream
+            self.serve = serve
         }
     }
 
@@ -30,22 +31,23 @@ package struct ToolRun {
     ///   - hasStalled: asked each second; true ends it.
     package static func run(
         _ words: [String], isShown: Bool = false, through pipe: Pipe? = nil, hasStalled: (() -> Bool)? = nil
-    ) throws(Complaint) -> ToolRun {
-        let (output, complaints) = (mesh_memory_file("output"), mesh_memory_file("complaints"))
-        defer { for file in [output, complaints] where file >= 0 { close(file) } }
+    ) throws(CommandError) -> ToolRun {
+        let output = mesh_memory_file("output")
+        let errorOutput = mesh_memory_file("complaints")
+        defer { for file in [output, errorOutput] where file >= 0 { close(file) } }
         let child = ChildProcess(
             words,
             descriptors: [
                 .null(STDIN_FILENO), .copy(isShown ? STDERR_FILENO : output, to: STDOUT_FILENO),
-                .copy(complaints, to: STDERR_FILENO),
+                .copy(errorOutput, to: STDERR_FILENO),
             ])
         let process: pid_t
-        var served: Result<Void, Complaint> = .success(())
+        var served: Result<Void, CommandError> = .success(())
         if let pipe {
             guard let started = child.spawn(piping: pipe.stream) else { throw missing(words[0], errno) }
             process = started.process
             let former = signal(SIGPIPE, SIG_IGN)
-            served = Result { () throws(Complaint) in try pipe.serve(started.pipe) }
+            served = Result { () throws(CommandError) in try pipe.serve(started.pipe) }
             signal(SIGPIPE, former)
             close(started.pipe)
         } else {
@@ -58,19 +60,20 @@ package struct ToolRun {
         try served.get()
         return ToolRun(
             status: status, output: try content(output),
-            complaints: String(decoding: try content(complaints), as: UTF8.self))
+            errorOutput: String(decoding: try content(errorOutput), as: UTF8.self))
     }
 
-    private static func content(_ file: Int32) throws(Complaint) -> [UInt8] {
+    private static func content(_ file: Int32) throws(CommandError) -> [UInt8] {
         lseek(file, 0, SEEK_SET)
         return try FileContent.read(file, named: "a program's output", atMost: 64 << 20)
     }
 
-    private static func missing(_ program: String, _ code: Int32) -> Complaint {
+    private static func missing(_ program: String, _ code: Int32) -> CommandError {
         guard code == ENOENT else {
-            return Complaint("\(program) can't be started: \(errorText(code))", fix: "check its permissions")
+            return CommandError(
+                "\(program) can't be started: \(errorText(code))", fix: "check its permissions")
         }
-        return Complaint(
+        return CommandError(
             "images need \(program), which isn't installed", fix: "as root: apt install skopeo umoci")
     }
 }

@@ -24,7 +24,7 @@ package enum Amount {
     }
 
     /// `7s`, `3m12s`, `5h02m`, `12d`.
-    package static func span(seconds: Int?) -> String {
+    package static func duration(seconds: Int?) -> String {
         guard let seconds else { return "-" }
         func two(_ value: Int) -> String { value < 10 ? "0\(value)" : "\(value)" }
         switch seconds {
@@ -35,10 +35,10 @@ package enum Amount {
         }
     }
 
-    /// `12 ms`, then as `span`.
-    package static func span(milliseconds: Int?) -> String {
+    /// `12 ms`, then as `duration`.
+    package static func duration(milliseconds: Int?) -> String {
         guard let milliseconds else { return "-" }
-        return milliseconds < 1000 ? "\(milliseconds)ms" : span(seconds: milliseconds / 1000)
+        return milliseconds < 1000 ? "\(milliseconds)ms" : duration(seconds: milliseconds / 1000)
     }
 }
 
@@ -106,7 +106,7 @@ package enum WallClock {
 
 extension Amount {
     /// `4m12s`; nil where there is no such time.
-    package static func span(until time: WallTime?) -> String? {
-        time.map { Amount.span(seconds: max(0, Int($0.seconds) - WallClock.now())) }
+    package static func duration(until time: WallTime?) -> String? {
+        time.map { Amount.duration(seconds: max(0, Int($0.seconds) - WallClock.now())) }
     }
 }

@@ -13,17 +13,19 @@ package struct InstanceName {
             case let digits = text[text.index(after: dot)...], let count = UInt32(digits), count > 0,
             digits == "\(count)"
         else {
-            (workload, number) = (text, nil)
+            workload = text
+            number = nil
             return
         }
-        (workload, number) = (String(text[..<dot]), count - 1)
+        workload = String(text[..<dot])
+        number = count - 1
     }
 }
 
 extension WorkloadName {
     /// A name as an operator writes it: NAME, in the namespace `default`, or NAMESPACE/NAME. An instance stands for its
     /// workload.
-    package init(argument text: String) throws(Complaint) {
+    package init(argument text: String) throws(CommandError) {
         let parts = InstanceName(text).workload.split(separator: "/", omittingEmptySubsequences: false).map {
             MeshNames.dashed(String($0))
         }
@@ -31,7 +33,7 @@ extension WorkloadName {
             let name = try? WorkloadName(
                 namespace: parts.count == 2 ? parts[0] : "default", name: parts[parts.count - 1])
         else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(text)\" is not a workload's name", fix: "write NAME or NAMESPACE/NAME", exitCode: 64)
         }
         self = name

@@ -13,7 +13,7 @@ package enum Spelling {
 
     /// The known word nearest to `word`, or nil where none is near.
     package static func nearest(to word: String, among known: [String]) -> String? {
-        NearWord.nearest(to: word, among: known)
+        SpellingSuggestion.nearest(to: word, among: known)
     }
 
     /// The words of a command line, as a shell would see plain and quoted ones; only a suggestion.

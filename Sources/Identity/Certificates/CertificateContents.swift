@@ -178,7 +178,8 @@ extension CertificateContents {
             try readKeys(read.known)
             try readRights(read.known)
         } catch { throw CertificateError(error) }
-        (version, unknown) = (read.version, read.unknown)
+        version = read.version
+        unknown = read.unknown
         if let field = impossibleField { throw .invalid(field: field) }
         // One encoding per value: an empty list that was written, for one, isn't ours.
         guard self.body() == body else { throw .invalid(field: "encoding") }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a sidecar proves itself with: made anew at every renewal.
+/// What a sidecar proves itself with: made again at every renewal.
 package struct Credential: Sendable {
     package var certificate: Certificate
     /// From the leaf's issuer upward, without the root.
@@ -34,5 +34,5 @@ package struct Credential: Sendable {
         return min(certificate.notAfter, issuer.notAfter, root.notAfter)
     }
 
-    package var life: CertificateLife { CertificateLife(of: certificate, end: validUntil) }
+    package var life: CertificateLifetime { CertificateLifetime(of: certificate, end: validUntil) }
 }

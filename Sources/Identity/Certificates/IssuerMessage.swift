@@ -39,7 +39,7 @@ package struct IssuerRequest: Hashable, Sendable {
     /// What runs it, where it is a script.
     package var interpreter: ScriptInterpreter?
     package var labels: [String: String]
-    /// The slot of the state folder that the asker holds locked; nil for a workload without state.
+    /// The slot of the state directory that the asker holds locked; nil for a workload without state.
     package var replicaSlot: UInt32?
 
     package init(

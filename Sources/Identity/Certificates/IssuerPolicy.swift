@@ -42,7 +42,7 @@ package struct IssuerPolicy: Sendable {
 
     private let ownUserID: UInt32
     let isSystem: Bool
-    private let leafLifetime: MonotonicTime.Span
+    private let leafLifetime: MonotonicTime.Duration
     let instancesMaximum: Int
     let grantsMaximum: Int
     /// The newest policy that the issuer knows, as persisted; it goes with each certificate, so that a
@@ -54,7 +54,7 @@ package struct IssuerPolicy: Sendable {
     var grants: [IssuerGrant: Set<Process>] = [:]
 
     package init(
-        ownUserID: UInt32, isSystem: Bool, leafLifetime: MonotonicTime.Span = Limits.leafLifetime,
+        ownUserID: UInt32, isSystem: Bool, leafLifetime: MonotonicTime.Duration = Limits.leafLifetime,
         instancesMaximum: Int = Limits.issuerInstancesMaximum,
         grantsMaximum: Int = Limits.issuerGrantsMaximum
     ) {

@@ -61,7 +61,7 @@ extension IssuerDomain {
     /// on the spot; one that joined gives the root that signed it some time to do so.
     package func needsRenewal(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
-        let life = CertificateLife(of: issuerCertificate)
+        let life = CertificateLifetime(of: issuerCertificate)
         if rootKey == nil { return now >= life.handover }
         return now < issuerCertificate.notBefore || now >= life.half
     }

@@ -22,7 +22,7 @@ package struct ManagerRoster: Hashable, Sendable {
     package private(set) var founding: [Certificate]
     /// In the order in which this host took them.
     package private(set) var statements: [ManagerStatement] = []
-    /// Key ids of roots that have left for good, the newest last.
+    /// Key ids of roots that have left permanently, the newest last.
     private var forgotten: [[UInt8]] = []
 
     package init(founding: [Certificate]) { self.founding = founding }

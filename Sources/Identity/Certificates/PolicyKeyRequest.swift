@@ -92,7 +92,7 @@ extension CertificateContents {
     /// - Parameter host: the key id of the issuer on whose host the key lies; nil where that isn't known.
     package init(
         operating kind: Kind, in trustDomain: String, key: SigningPublicKey, names: [IdentityPattern] = [],
-        on host: [UInt8]?, at now: WallTime, for life: MonotonicTime.Span, serial: UInt64
+        on host: [UInt8]?, at now: WallTime, for life: MonotonicTime.Duration, serial: UInt64
     ) {
         self.init(
             kind: kind, trustDomain: trustDomain, subject: nil, signingKey: key,
@@ -108,5 +108,5 @@ extension IdentityPattern {
 }
 
 extension Limits {
-    package static let policyKeyLifetime = MonotonicTime.Span.seconds(365 * 86_400)
+    package static let policyKeyLifetime = MonotonicTime.Duration.seconds(365 * 86_400)
 }

@@ -4,7 +4,7 @@
 import Primitives
 
 package struct SavedPolicyHead: Hashable, Sendable {
-    /// Another domain on the same disk begins anew.
+    /// Another domain on the same disk begins again.
     package let domain: TrustDomainID
     package let head: PolicyHead
 

@@ -1,12 +1,12 @@
 // What an issuer leaves for the one that follows it: which processes hold which names. It lies in the
-// runtime folder, and so ends with the machine, as the processes do.
+// runtime directory, and so ends with the machine, as the processes do.
 //
 // Theory of operation
 //
 //   The file is a log of lines, each a change: a process holds an instance, has a grant, or has ended. A line is
 //   the change in hexadecimal CBOR, a space, and the first 8 bytes of the CBOR's SHA-256. It is appended before
 //   the answer that it is about is sent; nothing is waited for but the kernel, since the file needn't outlive
-//   the machine. The next issuer reads the log and writes it anew, with what still holds.
+//   the machine. The next issuer reads the log and writes it again, with what still holds.
 //
 //   A last line without its end is what the former issuer was writing as it died: nobody had its answer, and it
 //   is left out. Any other line that isn't whole has been changed by somebody, and the file is refused.

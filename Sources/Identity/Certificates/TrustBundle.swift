@@ -11,7 +11,7 @@
 //   and the service topics of those workloads. All three must be valid at the time of the question, and
 //   the identity ends when the first of the three does.
 //
-//   A bundle isn't signed: it is trusted because of where it was found (the operator's folder, or the
+//   A bundle isn't signed: it is trusted because of where it was found (the operator's directory, or the
 //   issuer's socket on one's own host), never because of who sent it. It changes by an operator's hand,
 //   or by signed statements about managers (ManagerRoster), which it keeps in a field that earlier releases pass over.
 
@@ -194,9 +194,10 @@ extension TrustBundle {
     ///   - staticKey: the one that the Noise handshake proved; nil where there was none.
     package func verify(
         _ chain: CertificateChain, at now: WallTime,
-        skew: MonotonicTime.Span = Limits.peerClockSkew, staticKey: X25519PublicKey? = nil
+        skew: MonotonicTime.Duration = Limits.peerClockSkew, staticKey: X25519PublicKey? = nil
     ) throws(TrustError) -> VerifiedIdentity {
-        let (leaf, issuer) = (chain.leaf, chain.issuer)
+        let leaf = chain.leaf
+        let issuer = chain.issuer
         for (certificate, isRightKind) in [
             (leaf, leaf.kind == .leaf || leaf.kind == .host), (issuer, issuer.kind == .issuer),
         ] {
@@ -223,7 +224,7 @@ extension TrustBundle {
 
 extension Certificate {
     fileprivate func checkTime(
-        _ now: WallTime, _ skew: MonotonicTime.Span
+        _ now: WallTime, _ skew: MonotonicTime.Duration
     ) throws(TrustError) {
         if now + skew < contents.notBefore {
             throw .notYetValid(

@@ -31,9 +31,9 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
         case .wrongIssuer: "the certificate was signed by another issuer than the one sent with it"
         case .badSignature(let kind): "the \(kind) certificate's signature is wrong"
         case .notYetValid(let kind, let milliseconds):
-            "the \(kind) certificate is valid only in \(TrustError.span(milliseconds)): check the clocks"
+            "the \(kind) certificate is valid only in \(TrustError.duration(milliseconds)): check the clocks"
         case .expired(let kind, let milliseconds):
-            "the \(kind) certificate expired \(TrustError.span(milliseconds)) ago:"
+            "the \(kind) certificate expired \(TrustError.duration(milliseconds)) ago:"
                 + (kind == .leaf || kind == .host
                     ? " its sidecar couldn't renew it, or the clocks differ"
                     : " renew it with `mesh trust request` and `mesh trust sign`")
@@ -44,7 +44,7 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
         }
     }
 
-    private static func span(_ milliseconds: Int64) -> String {
+    private static func duration(_ milliseconds: Int64) -> String {
         milliseconds < 10_000 ? "\(milliseconds) ms" : "\(milliseconds / 1000) s"
     }
 }

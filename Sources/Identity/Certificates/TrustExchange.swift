@@ -48,7 +48,7 @@ package struct TrustRequest: Hashable, Sendable {
     }
 }
 
-/// What the root's keeper gives back.
+/// What the root's holder gives back.
 package struct TrustGrant: Hashable, Sendable {
     package let bundle: TrustBundle
     package let discoveryKey: DiscoveryKey

@@ -47,7 +47,9 @@ package struct MLKEM: Sendable {
             var key = [UInt8](repeating: 0, count: MLKEM.keyByteCount)
             let made = seed.withUnsafeBytes { mesh_mlkem_generate(kem.functions, $0.octets, &key) }
             guard let made else { return nil }
-            (self.kem, pair, publicKey) = (kem, made, key)
+            self.kem = kem
+            pair = made
+            publicKey = key
         }
 
         deinit { mesh_mlkem_free(kem.functions, pair) }

@@ -16,7 +16,8 @@ package enum NoiseCipher: String, CaseIterable, Sendable {
 
     /// The 12 bytes of a nonce: 4 zeros, then the counter.
     func nonce(_ counter: UInt64) -> (UInt32, UInt32, UInt32) {
-        let (high, low) = (UInt32(truncatingIfNeeded: counter >> 32), UInt32(truncatingIfNeeded: counter))
+        let high = UInt32(truncatingIfNeeded: counter >> 32)
+        let low = UInt32(truncatingIfNeeded: counter)
         return switch self {
         case .chaChaPoly: (0, low.littleEndian, high.littleEndian)
         case .aesGCM: (0, high.bigEndian, low.bigEndian)

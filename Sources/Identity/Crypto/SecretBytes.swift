@@ -38,7 +38,8 @@ package enum SecretMemory {
     /// Bytes in pages that the kernel keeps in memory, and in pages for which the limit of locked memory
     /// (RLIMIT_MEMLOCK) left no room: what lies there may be swapped out.
     package static var pages: (locked: Int, unlocked: Int) {
-        var (locked, unlocked) = (0, 0)
+        var locked = 0
+        var unlocked = 0
         mesh_secret_pages(&locked, &unlocked)
         return (locked, unlocked)
     }

@@ -3,7 +3,7 @@ import Primitives
 /// A canonical structure and the Ed25519 signature over it: a CBOR array of two byte strings.
 ///
 /// The structure travels as the bytes that were signed, so that whoever relays or stores it never has to
-/// write it anew. The signature covers a context too: what is signed as one structure is never valid
+/// write it again. The signature covers a context too: what is signed as one structure is never valid
 /// as another.
 package struct SignedBytes: Hashable, Sendable {
     package enum Context: String, Sendable {

@@ -16,18 +16,18 @@ extension Limits {
     package static let labelBytesMaximum = 63
     package static let topicNameBytesMaximum = 255
     /// What a certificate's not-before lies ahead of its issue, for peers whose clocks are slow.
-    package static let certificateBackdating = MonotonicTime.Span.seconds(300)
-    package static let leafLifetime = MonotonicTime.Span.seconds(3600)
-    package static let issuerLifetime = MonotonicTime.Span.seconds(90 * 86_400)
+    package static let certificateBackdating = MonotonicTime.Duration.seconds(300)
+    package static let leafLifetime = MonotonicTime.Duration.seconds(3600)
+    package static let issuerLifetime = MonotonicTime.Duration.seconds(90 * 86_400)
     /// What a peer's certificate is allowed; one's own is allowed none.
-    package static let peerClockSkew = MonotonicTime.Span.seconds(30)
+    package static let peerClockSkew = MonotonicTime.Duration.seconds(30)
     /// Roots that a trust bundle holds at once.
     package static let trustBundleRootsMaximum = 8
     package static let trustBundleBytesMaximum = 9216
     package static let announcementBytesMaximum = 600
     package static let announcementEndpointsMaximum = 8
     package static let announcementExtensionsMaximum = 8
-    package static let announcementLifeMaximum = MonotonicTime.Span.seconds(3600)
+    package static let announcementLifeMaximum = MonotonicTime.Duration.seconds(3600)
     package static let tombstoneBytesMaximum = 256
     /// Announcements of one registration: topics of one instance.
     package static let registrationAnnouncementsMaximum = 16
@@ -57,14 +57,14 @@ extension Limits {
     /// Its log; one that is longer at its start is put aside.
     package static let runnerLogBytesMaximum = 1 << 20
     /// Workloads that a host's runner keeps.
-    package static let keptWorkloadsMaximum = 4_096
+    package static let managedWorkloadsMaximum = 4_096
     /// A runner that keeps nothing, and is asked nothing, ends after this time.
-    package static let runnerIdleSpan = MonotonicTime.Span.seconds(5)
+    package static let runnerIdleTimeout = MonotonicTime.Duration.seconds(5)
     /// Between the end of a program and its next start: at first, and after many ends in a row.
-    package static let restartPause = MonotonicTime.Span.milliseconds(100)
-    package static let restartPauseMaximum = MonotonicTime.Span.seconds(60)
+    package static let restartPause = MonotonicTime.Duration.milliseconds(100)
+    package static let restartPauseMaximum = MonotonicTime.Duration.seconds(60)
     /// From the request to end until SIGKILL, where nothing else is said.
-    package static let endingSpan = MonotonicTime.Span.seconds(30)
+    package static let endingDuration = MonotonicTime.Duration.seconds(30)
 
     // MARK: Programs by order
 
@@ -76,7 +76,7 @@ extension Limits {
     // MARK: Sessions: handshake
 
     /// From the first byte, or the connection, to an established session.
-    package static let handshakeSpan = MonotonicTime.Span.seconds(10)
+    package static let handshakeTimeout = MonotonicTime.Duration.seconds(10)
     /// Connections to one listener that have sent nothing yet: all of them, and of one source.
     package static let silentConnectionsMaximum = 256
     package static let silentConnectionsOfOneSourceMaximum = 32
@@ -94,7 +94,7 @@ extension Limits {
     /// Replaced static keys that still answer. A leaf lives twice as long as it stays the newest.
     package static let replacedCredentialsMaximum = 8
     /// After it, the session's keys are replaced by a new handshake inside the session.
-    package static let rekeySpan = MonotonicTime.Span.seconds(3_600)
+    package static let rekeyInterval = MonotonicTime.Duration.seconds(3_600)
     /// Records under one key, in either direction, until a new handshake is begun. Noise ends at 2^64.
     package static let rekeyRecordsMaximum: UInt64 = 1 << 40
     /// The same for blocks of 16 bytes under a key of AESGCM, 128 GiB: whoever sees them all can tell them from random
@@ -103,13 +103,13 @@ extension Limits {
     /// Where that handshake doesn't come to its end in time, a key of AESGCM seals and opens nothing more.
     package static let aesBlocksMaximum: UInt64 = 1 << 34
     /// A session hears of its peer, or asks it, this often.
-    package static let pingSpan = MonotonicTime.Span.seconds(15)
+    package static let pingDuration = MonotonicTime.Duration.seconds(15)
     /// A session that has heard nothing for so long is lost.
-    package static let silenceSpan = MonotonicTime.Span.seconds(45)
+    package static let silenceTimeout = MonotonicTime.Duration.seconds(45)
     /// What was lost on the way to a peer is sent again within this, by a kernel that can. Any less, and TCP gives up before
-    /// `silenceSpan` has passed; by its default, 120 s, a network that is back may go unnoticed for as long as it was
+    /// `silenceTimeout` has passed; by its default, 120 s, a network that is back may go unnoticed for as long as it was
     /// away.
-    package static let retransmissionSpan = MonotonicTime.Span.seconds(4)
+    package static let retransmissionDuration = MonotonicTime.Duration.seconds(4)
 
     // MARK: Records of flows
 
@@ -140,18 +140,18 @@ extension Limits {
     /// The rule's text in VERDICTS; longer ones are cut.
     package static let ruleTextBytesMaximum = 96
 
-    // MARK: Userland stack
+    // MARK: User-space stack
 
-    /// A message between sidecar and userland stack: a datagram with its addresses.
+    /// A message between sidecar and user-space stack: a datagram with its addresses.
     package static let stackMessageBytesMaximum = datagramBytesMaximum + 32
     /// Connections whose first segment waits for the sidecar's answer.
     package static let stackHeldMaximum = 512
     /// A first segment that is held: headers, and a little of fast open's data.
     package static let stackHeldBytesMaximum = 2_048
     /// How long the sidecar may take to answer at all.
-    package static let stackAnswerTime = MonotonicTime.Span.seconds(10)
+    package static let stackAnswerTime = MonotonicTime.Duration.seconds(10)
     /// How long a connection is held once the sidecar has said `wait`.
-    package static let stackWaitTime = MonotonicTime.Span.seconds(60)
+    package static let stackWaitTime = MonotonicTime.Duration.seconds(60)
     /// Sockets of libslirp. It ends its process when it finds no descriptor, so this stays well below the
     /// process's own limit, which is `stackDescriptorsSpare` higher.
     package static let stackFlowsMaximum = 5_120
@@ -166,12 +166,12 @@ extension Limits {
     package static let stackRangesMaximum = 1_024
     /// UDP flows that leave the mesh, and how long one lasts without a datagram.
     package static let stackAssociationsMaximum = 1_024
-    package static let associationIdleTime = MonotonicTime.Span.seconds(300)
+    package static let associationIdleTime = MonotonicTime.Duration.seconds(300)
     /// The same for UDP inside the mesh; and how long it lasts at least where there are too many.
-    package static let associationIdleLeast = MonotonicTime.Span.seconds(60)
+    package static let associationIdleLeast = MonotonicTime.Duration.seconds(60)
     /// Refused attempts that are counted together: kinds at once, and for how long.
     package static let stackRefusalsMaximum = 64
-    package static let stackRefusalTime = MonotonicTime.Span.seconds(1)
+    package static let stackRefusalTime = MonotonicTime.Duration.seconds(1)
     /// Messages to the other end that wait for room in the socket: a reset of each flow, and more.
     package static let stackQueueMaximum = 8_192
     package static let stackQueueBytesMaximum = 4 << 20

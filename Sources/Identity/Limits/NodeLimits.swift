@@ -3,7 +3,7 @@ import Primitives
 /// The limits of the node and its issuer, and of those who talk to them.
 extension Limits {
     /// A local domain's root, which nobody renews.
-    package static let localRootLifetime = MonotonicTime.Span.seconds(20 * 365 * 86_400)
+    package static let localRootLifetime = MonotonicTime.Duration.seconds(20 * 365 * 86_400)
     /// Chains that a sidecar keeps of those its node has sent.
     package static let clientCertificatesMaximum = 1024
     /// What waits to be written to one client of the node; at this much the client is closed.
@@ -18,13 +18,13 @@ extension Limits {
     package static let nodeInstancesMaximum = 8192
     /// Announcements that wait for their certificate, and how long each does.
     package static let nodeWaitingAnnouncementsMaximum = 256
-    package static let nodeWaitingLife = MonotonicTime.Span.seconds(30)
-    /// What a replaced sidecar has to register again, before its instance's folder is taken for left behind.
-    package static let instanceReturnDelay = MonotonicTime.Span.seconds(3)
+    package static let nodeWaitingLife = MonotonicTime.Duration.seconds(30)
+    /// What a replaced sidecar has to register again, before its instance's directory is taken for left behind.
+    package static let instanceReturnDelay = MonotonicTime.Duration.seconds(3)
     /// Between looks at all that a node remembers, for what nobody can hold any more.
-    package static let nodeForgettingSpan = MonotonicTime.Span.seconds(60)
+    package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
     /// A node that nobody needs ends after this.
-    package static let nodeIdleDelay = MonotonicTime.Span.seconds(10)
+    package static let nodeIdleDelay = MonotonicTime.Duration.seconds(10)
     /// Descriptors that a node may have: several for each client, and files.
     package static let nodeOpenFiles = 16_384
     /// What a node that is told to end has for it.
@@ -32,18 +32,18 @@ extension Limits {
     /// Nodes that a launch starts in vain before it believes what they complain of.
     package static let nodeStartsMaximum = 2
     /// How long the first certificate is waited for: less than a launch waits for its sidecar.
-    package static let firstCertificateTimeout = MonotonicTime.Span.seconds(25)
+    package static let firstCertificateTimeout = MonotonicTime.Duration.seconds(25)
     /// And a renewed one, which is asked for again.
-    package static let certificateTimeout = MonotonicTime.Span.seconds(10)
+    package static let certificateTimeout = MonotonicTime.Duration.seconds(10)
     /// Before a sidecar that finds no node has one started; doubled each time. While a launch waits for it, and
     /// under a program that runs, where all sidecars of a host may miss it at once.
-    package static let nodeRequestDelay = MonotonicTime.Span.milliseconds(100)
-    package static let nodeRequestDelayMaximum = MonotonicTime.Span.seconds(1)
-    package static let nodeRequestSpread = MonotonicTime.Span.seconds(1)
-    package static let nodeRequestSpreadMaximum = MonotonicTime.Span.seconds(30)
+    package static let nodeRequestDelay = MonotonicTime.Duration.milliseconds(100)
+    package static let nodeRequestDelayMaximum = MonotonicTime.Duration.seconds(1)
+    package static let nodeRequestSpread = MonotonicTime.Duration.seconds(1)
+    package static let nodeRequestSpreadMaximum = MonotonicTime.Duration.seconds(30)
     /// What a node leaves on the disk for the next one.
     package static let nodeMemoryBytesMaximum = 32 << 20
-    /// What is added to it before it may be written anew, without those that are over.
+    /// What is added to it before it may be rewritten, without those that are over.
     package static let nodeMemoryBytesAdded = 1 << 20
     /// Live instances that an issuer knows of, and rights that launchers gave to other users.
     package static let issuerInstancesMaximum = 8192
@@ -67,10 +67,10 @@ extension Limits {
     /// What waits to be written to one neighbour: all that a node holds, once.
     package static let neighbourQueueBytesMaximum = 32 << 20
     /// Between attempts to reach a seed; doubled each time.
-    package static let seedDelayMinimum = MonotonicTime.Span.milliseconds(100)
-    package static let seedDelayMaximum = MonotonicTime.Span.seconds(10)
+    package static let seedDelayMinimum = MonotonicTime.Duration.milliseconds(100)
+    package static let seedDelayMaximum = MonotonicTime.Duration.seconds(10)
     /// A connection that ends sooner was refused.
-    package static let seedMeetingMinimum = MonotonicTime.Span.seconds(1)
+    package static let seedMeetingMinimum = MonotonicTime.Duration.seconds(1)
 
     /// Hosts of a domain that are all connected with each other; of more, each has a few neighbours.
     package static let hostsAllConnected = 20

@@ -104,7 +104,10 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
         String(unsafeUninitializedCapacity: port == nil ? 15 : 21) { text in
             var count = 0
             func add(_ value: UInt32, behind mark: Unicode.Scalar) {
-                if count > 0 { (text[count], count) = (UInt8(ascii: mark), count + 1) }
+                if count > 0 {
+                    text[count] = UInt8(ascii: mark)
+                    count = count + 1
+                }
                 count = UInt64(value).writeDigits(into: text, at: count)
             }
             for place: UInt32 in 0..<4 { add(number >> (24 - 8 * place) & 0xFF, behind: ".") }

@@ -86,7 +86,7 @@ package struct EdgeGraph {
         let (order, closing) = EdgeGraph.walk(callees, from: roots)
         var column = [Int](repeating: 0, count: names.count)
         for node in order {
-            for (place, callee) in callees[node].enumerated() where !closing[node].contains(place) {
+            for (index, callee) in callees[node].enumerated() where !closing[node].contains(index) {
                 column[callee] = max(column[callee], column[node] + 1)
             }
         }
@@ -234,8 +234,10 @@ package struct EdgeGraph {
     ) {
         let shift = number * 16
         if to.x > from.x {
-            let (startX, startY) = (from.x + from.width, from.middle)
-            let (endX, endY) = (to.x, to.middle)
+            let startX = from.x + from.width
+            let startY = from.middle
+            let endX = to.x
+            let endY = to.middle
             let middle = (startX + endX) / 2
             return (
                 "M\(startX) \(startY) C\(middle) \(startY + shift) \(middle) \(endY + shift) \(endX) \(endY)",
@@ -243,8 +245,10 @@ package struct EdgeGraph {
             )
         }
         // Back, or to itself: around below.
-        let (startX, endX) = (from.x + from.width * 3 / 4, to.x + to.width / 4)
-        let (startY, endY) = (from.y + boxHeight, to.y + boxHeight)
+        let startX = from.x + from.width * 3 / 4
+        let endX = to.x + to.width / 4
+        let startY = from.y + boxHeight
+        let endY = to.y + boxHeight
         let low = max(startY, endY) + 34 + shift
         return (
             "M\(startX) \(startY) C\(startX) \(low) \(endX) \(low) \(endX) \(endY)",

@@ -54,7 +54,7 @@ package struct Edge {
 }
 
 package struct EdgeTable {
-    private var places: [Key: Int] = [:]
+    private var positions: [Key: Int] = [:]
     private var edges: [Edge] = []
     /// Of the line that is looked at; kept for its room.
     private var key = Key()
@@ -91,9 +91,10 @@ package struct EdgeTable {
             unreadable += 1
             return
         }
-        guard let place = place(of: line) else { return }
+        guard let position = position(of: line) else { return }
         let isCaller = line.isEqual(line.direction, "outbound")
-        let (sent, received) = (line.number(line.sent), line.number(line.received))
+        let sent = line.number(line.sent)
+        let received = line.number(line.received)
         func count(_ tally: inout Edge.Tally) {
             func addBytes() {
                 tally.toCallee = EdgeTable.sum(tally.toCallee, isCaller ? sent : received)
@@ -113,13 +114,13 @@ package struct EdgeTable {
                 tally.refused += 1
             }
         }
-        if isCaller { count(&edges[place].atCaller) } else { count(&edges[place].atCallee) }
+        if isCaller { count(&edges[position].atCaller) } else { count(&edges[position].atCallee) }
         let time = line.text(line.time)
-        if time > edges[place].last { edges[place].last = time }
+        if time > edges[position].last { edges[position].last = time }
     }
 
     /// Nil, and counted, where there is no more room.
-    private mutating func place(of line: RecordLine) -> Int? {
+    private mutating func position(of line: RecordLine) -> Int? {
         let isOutside = line.destination.isEmpty
         let destination = isOutside ? EdgeTable.host(line) : line.destination
         key.bytes.removeAll(keepingCapacity: true)
@@ -127,7 +128,7 @@ package struct EdgeTable {
         line.append(destination, to: &key.bytes)
         line.append(line.port, to: &key.bytes)
         line.append(line.flowProtocol, to: &key.bytes)
-        if let place = places[key] { return place }
+        if let position = positions[key] { return position }
         guard edges.count < EdgeTable.edgesMaximum else {
             omitted += 1
             return nil
@@ -136,7 +137,7 @@ package struct EdgeTable {
             Edge(
                 source: line.text(line.source), destination: line.text(destination), isOutside: isOutside,
                 port: line.number(line.port), flowProtocol: line.text(line.flowProtocol)))
-        places[key] = edges.count - 1
+        positions[key] = edges.count - 1
         return edges.count - 1
     }
 
@@ -177,18 +178,18 @@ extension EdgeTable {
         unreadable = EdgeTable.sum(unreadable, report["unreadable"].integer ?? 0)
         for told in report["edges"].list {
             let key = Key(bytes: JSON.list([told["from"], told["to"], told["port"], told["protocol"]]).bytes)
-            let place = places[key] ?? edges.count
-            if place == edges.count {
-                places[key] = place
+            let position = positions[key] ?? edges.count
+            if position == edges.count {
+                positions[key] = position
                 edges.append(
                     Edge(
                         source: told["from"].text ?? "", destination: told["to"].text ?? "",
                         isOutside: told["outside"].bool == true, port: told["port"].integer ?? 0,
                         flowProtocol: told["protocol"].text ?? ""))
             }
-            edges[place].last = max(edges[place].last, told["last"].text ?? "")
-            edges[place].atCaller.add(told["caller"].list)
-            edges[place].atCallee.add(told["callee"].list)
+            edges[position].last = max(edges[position].last, told["last"].text ?? "")
+            edges[position].atCaller.add(told["caller"].list)
+            edges[position].atCallee.add(told["callee"].list)
         }
     }
 }

@@ -10,7 +10,7 @@ package enum EdgesReport {
     package static func answer(
         about workload: String?, hosts: HostSelection, recordDirectories: [String] = [], as format: Format,
         _ paths: MeshPaths
-    ) throws -> Answer {
+    ) throws -> CommandOutput {
         var table = EdgeTable()
         let own = HostReports(paths: paths)
         var view = try DomainView(hosts, own.paths, about: workload) { own.knows(workload ?? "") }
@@ -37,13 +37,14 @@ package enum EdgesReport {
                 "mesh: \(table.omitted) records of more than \(EdgeTable.edgesMaximum) edges aren't shown\n"
         }
         return view.completing(
-            Answer(
+            CommandOutput(
                 text: text(edges, table, format), exitCode: unread.isEmpty ? 0 : 1,
                 warning: Table.visibleLines(warning)))
     }
 
     private static func isCalled(_ identity: String, _ name: String) -> Bool {
-        let (own, name) = (Edge.name(identity), InstanceName(name).workload)
+        let own = Edge.name(identity)
+        let name = InstanceName(name).workload
         return own == name || own.hasSuffix("/" + name) || identity == name
     }
 

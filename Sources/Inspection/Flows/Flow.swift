@@ -132,7 +132,8 @@ package struct FlowTable {
         return [
             json["time"].text ?? "-", flow.event, workload, flow.end("src"), flow.end("dst"),
             json["protocol"].text ?? "-", Amount.bytes(json["bytes_sent"].integer),
-            Amount.bytes(json["bytes_recv"].integer), Amount.span(milliseconds: json["duration_ms"].integer),
+            Amount.bytes(json["bytes_recv"].integer),
+            Amount.duration(milliseconds: json["duration_ms"].integer),
             String(flow.id.prefix(12)), reason,
         ]
     }

@@ -9,7 +9,8 @@ package struct FlowWatch {
     private var offsets: [String: Int] = [:]
 
     package init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
-        (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
+        reports = HostReports(paths: paths, covers: covers)
+        self.workload = workload
         for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
     }
 

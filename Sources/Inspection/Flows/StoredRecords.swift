@@ -13,7 +13,7 @@ package struct StoredRecords {
     /// Every records file, the last written first.
     package static func all(in paths: MeshPaths) -> [StoredRecords] { all(under: paths.state + "/records") }
 
-    /// - Parameter root: a folder of namespaces.
+    /// - Parameter root: a directory of namespaces.
     package static func all(under root: String) -> [StoredRecords] {
         var files: [(modified: Int, file: StoredRecords)] = []
         for namespace in entries(of: root) {
@@ -46,7 +46,7 @@ package struct StoredRecords {
     }
 
     /// The whole lines between `offset` and the end, at most `limit` bytes of them, and where they end.
-    /// Begins anew where the file has become shorter: it was rotated.
+    /// Begins again where the file has become shorter: it was rotated.
     func lines(from offset: Int, atMost limit: Int) -> (flows: [Flow], end: Int) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return ([], offset) }
@@ -73,9 +73,9 @@ package struct StoredRecords {
 
 extension StoredRecords {
     /// The files of the mesh, and those below further directories, each once.
-    package static func all(in paths: MeshPaths, and folders: [String]) -> [StoredRecords] {
+    package static func all(in paths: MeshPaths, and directories: [String]) -> [StoredRecords] {
         var seen: Set<String> = []
-        return ([paths.state + "/records"] + folders).flatMap(StoredRecords.all(under:)).filter {
+        return ([paths.state + "/records"] + directories).flatMap(StoredRecords.all(under:)).filter {
             seen.insert($0.path).inserted
         }
     }

@@ -24,7 +24,7 @@ package struct HistoryReport {
         self.last = last
     }
 
-    package func answer(_ paths: MeshPaths, isJSON: Bool) throws -> Answer {
+    package func answer(_ paths: MeshPaths, isJSON: Bool) throws -> CommandOutput {
         let hosts = HistoryReport.awaitRunner(paths)
         let history = try StoredHistory(paths)
         var events = try chosen(from: history.events, paths)
@@ -51,7 +51,7 @@ package struct HistoryReport {
             isJSON
             ? "\(JSON.object(["history": .list(events.map(\.json)), "earlier": .number(earlier)]))\n"
             : HistoryReport.text(events)
-        return Answer(text: text, warning: notes.map { Table.visible("note: \($0)") + "\n" }.joined())
+        return CommandOutput(text: text, warning: notes.map { Table.visible("note: \($0)") + "\n" }.joined())
     }
 
     /// A question wakes the runner, which has saved all that it knows before it takes the next one.
@@ -63,7 +63,8 @@ package struct HistoryReport {
     }
 
     private func chosen(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory.Event] {
-        var (workloads, hosts) = ([String](), [String]())
+        var workloads = [String]()
+        var hosts = [String]()
         for name in names {
             if all.contains(where: { $0.isAbout(name) }) {
                 workloads.append(name)
@@ -73,7 +74,7 @@ package struct HistoryReport {
                 [$0.name, "\($0)", $0.namespace].contains(name)
             }) {
                 let known = Set(all.compactMap { $0.entry.name.split(separator: "/").last.map(String.init) })
-                throw Complaint(
+                throw CommandError(
                     "the history has nothing of the name \"\(name)\"",
                     fix: Spelling.nearest(to: name, among: known.sorted()).map { "did you mean \($0)?" }
                         ?? "it covers what mesh apply runs; see mesh history without a name")

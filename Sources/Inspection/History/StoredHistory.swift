@@ -27,29 +27,29 @@ package struct StoredHistory {
     package private(set) var damaged: [String] = []
 
     /// - Parameter isWhole: false for the events of this host alone.
-    package init(_ paths: MeshPaths, isWhole: Bool = true) throws(Complaint) {
-        guard access(paths.historyFolder, R_OK | X_OK) == 0 || errno == ENOENT else {
-            throw Complaint(
-                "the history in \(paths.historyFolder) can't be read: \(errorText(errno))",
+    package init(_ paths: MeshPaths, isWhole: Bool = true) throws(CommandError) {
+        guard access(paths.historyDirectory, R_OK | X_OK) == 0 || errno == ENOENT else {
+            throw CommandError(
+                "the history in \(paths.historyDirectory) can't be read: \(errorText(errno))",
                 fix: "run this as the user whose mesh it is")
         }
         let own = ImageHost.name(paths)
-        read(paths.ownHistoryFolder, of: own, nil)
-        let hosts = isWhole ? entries(of: paths.otherHistoriesFolder).filter { $0 != own } : []
+        read(paths.ownHistoryDirectory, of: own, nil)
+        let hosts = isWhole ? entries(of: paths.otherHistoriesDirectory).filter { $0 != own } : []
         let key = hosts.isEmpty ? nil : try? OperatorKey.own(paths)
         for host in hosts {
-            read("\(paths.otherHistoriesFolder)/\(host)", of: host, key.map { SealKey(of: $0.key) })
+            read("\(paths.otherHistoriesDirectory)/\(host)", of: host, key.map { SealKey(of: $0.key) })
         }
         events.sort { ($0.entry.time, $0.recorder) < ($1.entry.time, $1.recorder) }
     }
 
-    private mutating func read(_ folder: String, of host: String, _ reader: SealKey?) {
+    private mutating func read(_ directory: String, of host: String, _ reader: SealKey?) {
         // An entry that has moved to another page may be in both for a moment.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
-        for name in entries(of: folder) where Int(name) != nil {
-            let bytes = FileBytes.read("\(folder)/\(name)", limit: Limits.sharedPageBytesMaximum)
+        for name in entries(of: directory) where Int(name) != nil {
+            let bytes = FileBytes.read("\(directory)/\(name)", limit: Limits.sharedPageBytesMaximum)
             guard var page = bytes.flatMap(HistoryPage.init(canonical:)) else {
-                damaged.append("\(folder)/\(name)")
+                damaged.append("\(directory)/\(name)")
                 continue
             }
             page.open(by: reader)

@@ -33,5 +33,5 @@ struct HostBalance {
 
 extension HostStatus {
     /// Without mesh's own.
-    package var instanceCount: Int { claims.keys.count { $0.workload.namespace != "mesh" } }
+    package var instanceCount: Int { assignments.keys.count { $0.workload.namespace != "mesh" } }
 }

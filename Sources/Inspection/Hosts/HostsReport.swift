@@ -13,7 +13,7 @@ package struct HostsReport {
     private let balance: HostBalance
 
     package init(_ paths: MeshPaths) throws {
-        hosts = try NodeQuestion.hosts(paths)
+        hosts = try NodeQuery.hosts(paths)
         managers = try DomainManagers(paths)
         balance = HostBalance(paths)
     }

@@ -21,7 +21,7 @@ final class DomainLogs {
     private var streams: [LogStream] = []
     private(set) var origins: [LogOrigin] = []
     private var printer: OutputPrinter
-    private var tail = TailCut()
+    private var tail = TailFilter()
 
     private static let holdMilliseconds = 250
     private static let batchBytes = 64 << 10
@@ -30,7 +30,9 @@ final class DomainLogs {
 
     /// Returns once each host has said which logs it has, or has failed.
     init(_ selection: LogSelection, _ view: DomainView, _ printer: OutputPrinter) throws {
-        (self.selection, self.view, self.printer) = (selection, view, printer)
+        self.selection = selection
+        self.view = view
+        self.printer = printer
         calls = try view.call(HostQuery(kind: .logs, details: selection.json), lasts: selection.follows)
         own = view.includesOwn ? try HostLogs(selection, view.paths) : nil
         streams = (own == nil ? [] : [LogStream(nil)]) + view.hosts.map(LogStream.init)
@@ -43,7 +45,7 @@ final class DomainLogs {
         for (line, origin) in streams.flatMap(\.lines) {
             lines[origins[origin].workload, default: 0] += counts[origin, default: LineCount()].add(line)
         }
-        tail = TailCut(keeping: last, of: lines)
+        tail = TailFilter(keeping: last, of: lines)
     }
 
     /// - Parameter goesOn: asked while following, when no log is being written.
@@ -132,11 +134,11 @@ final class DomainLogs {
             stream.origins.append(number(of: origin))
         }
         for _ in 0..<256 {
-            guard let (line, folder) = own.next() else {
+            guard let (line, directory) = own.next() else {
                 stream.isBehind = false
                 return
             }
-            stream.add(line, from: folder)
+            stream.add(line, from: directory)
         }
     }
 
@@ -157,9 +159,11 @@ final class DomainLogs {
                 case nil: break
                 }
             case .done: stream.isBehind = false
-            case .failed(let complaint):
-                if !stream.hasFailed { view.fail(host, complaint) }
-                (stream.isBehind, stream.isWritten, stream.hasFailed) = (false, false, true)
+            case .failed(let failure):
+                if !stream.hasFailed { view.fail(host, failure) }
+                stream.isBehind = false
+                stream.isWritten = false
+                stream.hasFailed = true
             }
         }
     }
@@ -168,7 +172,8 @@ final class DomainLogs {
         if let known = streams.first(where: { $0.host == host }) { return known }
         // It was silent at the start.
         let stream = LogStream(host)
-        (stream.isBehind, stream.hasFailed) = (false, true)
+        stream.isBehind = false
+        stream.hasFailed = true
         streams.append(stream)
         return stream
     }

@@ -8,7 +8,7 @@ package final class LogFilter {
     let needles: [[UInt8]]
     private var compiled = regex_t()
 
-    package init(_ pattern: String, ignoresCase: Bool) throws(Complaint) {
+    package init(_ pattern: String, ignoresCase: Bool) throws(CommandError) {
         needles = ignoresCase ? [] : LogFilter.needles(of: Array(pattern.utf8))
         let code =
             pattern.utf8.count > 1_024
@@ -17,7 +17,7 @@ package final class LogFilter {
         guard code != 0 else { return }
         var text = [CChar](repeating: 0, count: 128)
         regerror(code, &compiled, &text, text.count)
-        throw Complaint(
+        throw CommandError(
             "--grep \(pattern.prefix(80)) is no regular expression: \(String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self))",
             fix: "write it as for grep -E, with \\ before ( [ * + ? where they are meant as they are",
             exitCode: 64)
@@ -39,12 +39,16 @@ package final class LogFilter {
         var (found, best, run): ([[UInt8]], [UInt8], [UInt8]) = ([], [], [])
         var rest = pattern[...]
         var depth = 0
-        func endRun() { (best, run) = (run.count > best.count ? run : best, []) }
+        func endRun() {
+            best = run.count > best.count ? run : best
+            run = []
+        }
         while let byte = rest.popFirst() {
             switch Unicode.Scalar(byte) {
             case "|" where depth == 0:
                 endRun()
-                (found, best) = (found + [best], [])
+                found = found + [best]
+                best = []
             case "(", ")":
                 depth += byte == UInt8(ascii: "(") ? 1 : -1
                 if depth < 0 { return [] }

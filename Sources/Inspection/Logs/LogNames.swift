@@ -12,12 +12,12 @@ struct LogNames {
     private(set) var isHere = true
 
     /// - Parameters:
-    ///   - names: none for the compose project of this folder, or for all where it has none.
+    ///   - names: none for the compose project of this directory, or for all where it has none.
     ///   - here: the workloads that have logs on this host, or run here.
     ///   - shared: those that other hosts may have.
-    ///   - applied: the workloads of a file; of this folder's for nil.
+    ///   - applied: the workloads of a file; of this directory's for nil.
     init(_ names: [String], here: Set<String>, shared: Set<String>, applied: (String?) -> [String])
-        throws(Complaint)
+        throws(CommandError)
     {
         isGroup = names.count != 1
         let known = here.union(shared)
@@ -35,7 +35,7 @@ struct LogNames {
             }
             let found = called(here).count == 1 ? called(here) : called(known)
             guard found.count <= 1 else {
-                throw Complaint(
+                throw CommandError(
                     "\"\(text)\" means several workloads", fix: "use one of: \(found.joined(separator: ", "))"
                 )
             }
@@ -43,12 +43,17 @@ struct LogNames {
                 patterns.append(workload + number)
                 isHere = isHere && !shared.contains(workload)
             } else if known.contains(where: { $0.hasPrefix(name + "/") }) {
-                (patterns, isGroup, isHere) = (patterns + [name + "/*"], true, false)
+                patterns = patterns + [name + "/*"]
+                isGroup = true
+                isHere = false
             } else if case let workloads = applied(text), !workloads.isEmpty {
-                (patterns, isGroup, isHere) = (patterns + workloads, true, false)
+                patterns = patterns + workloads
+                isGroup = true
+                isHere = false
             } else {
                 patterns.append((name.contains("/") ? name : "*/" + name) + number)
-                (isGroup, isHere) = (isGroup || name.contains { "*?[".contains($0) }, false)
+                isGroup = isGroup || name.contains { "*?[".contains($0) }
+                isHere = false
             }
         }
     }

@@ -35,7 +35,7 @@ package struct LogSelection {
         patterns.contains { fnmatch(InstanceName($0).workload, workload, 0) == 0 }
     }
 
-    /// - Parameter numbers: of the instances that a folder may be of.
+    /// - Parameter numbers: of the instances that a directory may be of.
     func matches(_ workload: String, numbers: [UInt32]) -> Bool {
         patterns.map(InstanceName.init).contains { name in
             fnmatch(name.workload, workload, 0) == 0 && name.number.map(numbers.contains) ?? true
@@ -55,7 +55,7 @@ package struct LogSelection {
 }
 
 extension LogSelection {
-    package init(_ json: JSON) throws(Complaint) {
+    package init(_ json: JSON) throws(CommandError) {
         guard json["last"].integer ?? 0 >= 0 else { throw HostMessage.unexpected }
         self.init(
             patterns: json["patterns"].list.compactMap(\.text), last: json["last"].integer,
@@ -66,9 +66,9 @@ extension LogSelection {
     }
 }
 
-/// One folder of a log, on some host.
+/// One directory of a log, on some host.
 package struct LogOrigin: Equatable {
-    /// Tells it from the host's other folders.
+    /// Tells it from the host's other directories.
     let path: String
     let workload: String
     /// Of the instance that writes it, from 0 on.

@@ -49,7 +49,8 @@ final class LogStream {
                 }
                 newest?.count += 1
             } else if newest?.time.lexicographicallyPrecedes(line.time) != false {
-                (newest, repeated) = ((Array(line.time), 1), 0)
+                newest = (Array(line.time), 1)
+                repeated = 0
             }
             add(line, from: number)
         }
@@ -57,7 +58,9 @@ final class LogStream {
 
     /// - Parameter state: of `LogFrame.pause`.
     func pause(_ state: JSON) {
-        (isBehind, hasFailed, isWritten) = (false, false, state["written"].bool == true)
+        isBehind = false
+        hasFailed = false
+        isWritten = state["written"].bool == true
         hasMissed = hasMissed || state["missed"].bool == true
         if newest == nil { newest = state["time"].text.map { (Array($0.utf8), 0) } }
     }

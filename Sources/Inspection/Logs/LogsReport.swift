@@ -28,11 +28,11 @@ package struct LogsReport {
     /// - Returns: the exit code, which is 1 where a host's part is missing.
     package func write(_ paths: MeshPaths, to output: Output) throws -> Int32 {
         var view = try DomainView(knowing: hosts, paths)
-        let running = Instance.folders(in: paths).map {
-            Instance(folder: $0, status: .failure(.gone)).workload
+        let running = Instance.directories(in: paths).map {
+            Instance(directory: $0, status: .failure(.gone)).workload
         }
         let names = try LogNames(
-            wanted.patterns, here: Set(OutputFolder.all(in: paths).map(\.workload) + running),
+            wanted.patterns, here: Set(OutputDirectory.all(in: paths).map(\.workload) + running),
             shared: Set(view.shared.map(\.description)),
             applied: workloadsOfFile)
         var selection: LogSelection = wanted
@@ -53,50 +53,53 @@ package struct LogsReport {
         return logs.view.exitCode
     }
 
-    private func missing(_ view: DomainView, isGroup: Bool) -> Complaint {
+    private func missing(_ view: DomainView, isGroup: Bool) -> CommandError {
         let name = wanted.patterns.joined(separator: " ")
         let program: String? = wanted.program
         if let workload = view.workloads(called: name).first, program == nil {
-            return Complaint("no host that was asked has a log of \(workload)", fix: "see mesh ps")
+            return CommandError("no host that was asked has a log of \(workload)", fix: "see mesh ps")
         }
         guard !isGroup else {
-            return Complaint(
+            return CommandError(
                 "there is no log of \(name.isEmpty ? "any workload" : name)", fix: "mesh ps shows the names")
         }
         do {
             let programs = Set(
-                try LogsReport.folders(of: InstanceName(name).workload, in: view.paths).compactMap(\.program)
+                try LogsReport.directories(of: InstanceName(name).workload, in: view.paths).compactMap(
+                    \.program)
             ).sorted()
             guard let program else {
-                return Complaint("there is no log of \"\(name)\"", fix: "mesh ps shows the instances")
+                return CommandError("there is no log of \"\(name)\"", fix: "mesh ps shows the instances")
             }
-            return Complaint(
+            return CommandError(
                 "\(name) has no log of a program \"\(program)\"",
                 fix: programs.isEmpty
                     ? "leave --program out" : "use one of: \(programs.joined(separator: ", "))")
         } catch { return error }
     }
 
-    /// The folders of the one workload that is meant.
-    package static func folders(of name: String, in paths: MeshPaths) throws(Complaint) -> [OutputFolder] {
-        let all = OutputFolder.all(in: paths)
+    /// The directories of the one workload that is meant.
+    package static func directories(of name: String, in paths: MeshPaths) throws(CommandError)
+        -> [OutputDirectory]
+    {
+        let all = OutputDirectory.all(in: paths)
         let found = all.filter { $0.workload == name || $0.workload.hasSuffix("/" + name) }
         let workloads = Set(found.map(\.workload)).sorted()
         guard workloads.count <= 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
             )
         }
         guard found.isEmpty else { return found }
         let instances = (try? Instance.all(in: paths)) ?? []
         if instances.contains(where: { $0.isCalled(name) }) {
-            throw Complaint(
+            throw CommandError(
                 "\(name) keeps no log: its output goes to where it was started",
                 fix: "start it without a terminal and with --log 10mb, or log: 10mb in its file")
         }
         let near = Spelling.nearest(
             to: name, among: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
-        throw Complaint(
+        throw CommandError(
             "there is no log of \"\(name)\"",
             fix: near.map { "did you mean \($0)?" }
                 ?? "a workload without a terminal keeps one with --log 10mb, or log: 10mb in its file")

@@ -1,4 +1,4 @@
-// Whether `mesh logs -f` goes on while no log is written: a kept workload may be starting again, or moving to another host.
+// Whether `mesh logs -f` goes on while no log is written: a managed workload may be starting again, or moving to another host.
 
 import HostClient
 import HostSupport
@@ -13,7 +13,9 @@ struct ManagedWatch {
     private var last: (answer: Bool, at: Int) = (false, .min)
 
     init(_ selection: LogSelection, _ paths: MeshPaths, isActive: Bool) {
-        (self.selection, self.paths, self.isActive) = (selection, paths, isActive)
+        self.selection = selection
+        self.paths = paths
+        self.isActive = isActive
     }
 
     mutating func goesOn() -> Bool {

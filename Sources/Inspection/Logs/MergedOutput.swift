@@ -7,7 +7,7 @@ struct MergedOutput {
     private var readers: [OutputReader]
     /// Those that had nothing more when they were asked last.
     private var idle: Set<Int> = []
-    private var tail = TailCut()
+    private var tail = TailFilter()
     private let filter: LogFilter?
     /// What is older is passed over.
     private let since: [UInt8]?
@@ -18,29 +18,31 @@ struct MergedOutput {
     ///   - last: how many lines of each workload at most; nil for all.
     ///   - since: `2026-03-01T12:34:56`
     init(
-        _ folders: [OutputFolder], last: Int?, since: [UInt8]?, only: OutputLine.Stream? = nil,
+        _ directories: [OutputDirectory], last: Int?, since: [UInt8]?, only: OutputLine.Stream? = nil,
         filter: LogFilter? = nil
     ) {
-        (self.since, self.only, self.filter) = (since, only, filter)
+        self.since = since
+        self.only = only
+        self.filter = filter
         readers = []
-        for folder in folders { add(folder) }
+        for directory in directories { add(directory) }
         guard let last else { return }
         var lines: [String: Int] = [:]
         for index in readers.indices {
             var reader = readers[index]
-            lines[reader.folder.workload, default: 0] += reader.skip(toLast: last, where: isWanted)
+            lines[reader.directory.workload, default: 0] += reader.skip(toLast: last, where: isWanted)
             readers[index] = reader
         }
-        tail = TailCut(keeping: last, of: lines)
+        tail = TailFilter(keeping: last, of: lines)
     }
 
     /// It has the next number.
-    mutating func add(_ folder: OutputFolder) {
+    mutating func add(_ directory: OutputDirectory) {
         let second = since.flatMap {
             WallClock.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
         }
         // The kernel's times of files lag a little.
-        readers.append(OutputReader(folder, filter: filter, since: second.map { $0 - 2 }))
+        readers.append(OutputReader(directory, filter: filter, since: second.map { $0 - 2 }))
     }
 
     private func isWanted(_ line: OutputLine) -> Bool {
@@ -53,10 +55,10 @@ struct MergedOutput {
     /// Looks again at those that had nothing more.
     mutating func wake() { idle = [] }
 
-    /// The next entry, and the number of its folder; nil where there is none now.
-    mutating func next() -> (line: OutputLine, folder: Int)? {
+    /// The next entry, and the number of its directory; nil where there is none now.
+    mutating func next() -> (line: OutputLine, directory: Int)? {
         while let index = earliest(), let line = readers[index].take() {
-            if isWanted(line), tail.keeps(line, of: readers[index].folder.workload, from: index) {
+            if isWanted(line), tail.keeps(line, of: readers[index].directory.workload, from: index) {
                 return (line, index)
             }
         }
@@ -79,18 +81,18 @@ struct MergedOutput {
 }
 
 /// Passes over all but the last lines of each workload.
-struct TailCut {
+struct TailFilter {
     private var skipped: [String: Int] = [:]
-    /// By folder.
+    /// By directory.
     private var counts: [Int: LineCount] = [:]
 
     init(keeping last: Int = 0, of lines: [String: Int] = [:]) {
         skipped = lines.mapValues { $0 - last }.filter { $0.value > 0 }
     }
 
-    mutating func keeps(_ line: OutputLine, of workload: String, from folder: Int) -> Bool {
+    mutating func keeps(_ line: OutputLine, of workload: String, from directory: Int) -> Bool {
         guard !skipped.isEmpty, let before = skipped[workload] else { return true }
-        let left = before - counts[folder, default: LineCount()].add(line)
+        let left = before - counts[directory, default: LineCount()].add(line)
         skipped[workload] = left > 0 ? left : nil
         // The end of a run that ended the last of them is told.
         return line.stream == .mesh && left <= 0

@@ -6,9 +6,9 @@ import Workloads
 package struct OutputPrinter {
     package enum Form { case text, timestamps, json }
 
-    /// Where a line comes from: its folder's number, and its stream.
+    /// Where a line comes from: its directory's number, and its stream.
     private struct Source: Hashable {
-        let folder: Int
+        let directory: Int
         let stream: OutputLine.Stream
     }
 
@@ -24,27 +24,29 @@ package struct OutputPrinter {
     /// Mesh's own words, for standard error: the program's output stays as it was.
     private(set) var remarks = ""
 
-    /// By folder.
+    /// By directory.
     private var origins: [LogOrigin] = []
     /// Whether each line names its workload and host. Else it names its program, where there are several.
     private let namesWorkloads: Bool
     private var prefixes: [[UInt8]] = []
 
     package init(_ form: Form, isTerminal: Bool = false, namesWorkloads: Bool = false) {
-        (self.form, self.isTerminal, self.namesWorkloads) = (form, isTerminal, namesWorkloads)
+        self.form = form
+        self.isTerminal = isTerminal
+        self.namesWorkloads = namesWorkloads
     }
 
-    /// The folder with the next number.
+    /// The directory with the next number.
     mutating func add(_ origin: LogOrigin) {
         origins.append(origin)
         prefixes = []
     }
 
-    private func origin(_ folder: Int) -> LogOrigin? {
-        origins.indices.contains(folder) ? origins[folder] : nil
+    private func origin(_ directory: Int) -> LogOrigin? {
+        origins.indices.contains(directory) ? origins[directory] : nil
     }
 
-    private mutating func prefix(_ folder: Int) -> [UInt8] {
+    private mutating func prefix(_ directory: Int) -> [UInt8] {
         if prefixes.count != origins.count {
             let isOneProject = Set(origins.map { $0.workload.prefix { $0 != "/" } }).count == 1
             let names = origins.map { Table.visible($0.label(withNamespace: !isOneProject)) }
@@ -57,11 +59,11 @@ package struct OutputPrinter {
                 } ?? []
             }
         }
-        return prefixes.indices.contains(folder) ? prefixes[folder] : []
+        return prefixes.indices.contains(directory) ? prefixes[directory] : []
     }
 
-    mutating func add(_ line: OutputLine, from folder: Int) {
-        let source = Source(folder: folder, stream: line.stream)
+    mutating func add(_ line: OutputLine, from directory: Int) {
+        let source = Source(directory: directory, stream: line.stream)
         // What was cut off by the end has none of its own.
         if line.stream == .mesh { flush() }
         if line.stream == .mesh, form != .json {
@@ -71,7 +73,8 @@ package struct OutputPrinter {
             }
             if form == .timestamps { remarks += String(decoding: line.time, as: UTF8.self) + " " }
             let name =
-                (namesWorkloads ? origin(folder)?.label(withNamespace: true) : origin(folder)?.program).map {
+                (namesWorkloads ? origin(directory)?.label(withNamespace: true) : origin(directory)?.program)
+                .map {
                     Table.visible($0) + " "
                 } ?? ""
             remarks += "mesh: \(name)\(Table.visible(String(decoding: line.text, as: UTF8.self)))\n"
@@ -96,7 +99,10 @@ package struct OutputPrinter {
 
     /// Takes what is to be written, and leaves nothing.
     mutating func take() -> (text: [UInt8], remarks: String) {
-        defer { (text, remarks) = ([], "") }
+        defer {
+            text = []
+            remarks = ""
+        }
         return (text, remarks)
     }
 
@@ -113,7 +119,7 @@ package struct OutputPrinter {
                 JSON.Member(key: "text", value: .text(String(decoding: bytes, as: UTF8.self))),
                 JSON.Member(key: "whole", value: .bool(isWhole)),
             ]
-            members += origin(source.folder)?.members(withWorkload: namesWorkloads) ?? []
+            members += origin(source.directory)?.members(withWorkload: namesWorkloads) ?? []
             text += "\(JSON.object(members))\n".utf8
             return
         }
@@ -122,7 +128,7 @@ package struct OutputPrinter {
             text += time
             text.append(UInt8(ascii: " "))
         }
-        if open != source { text += prefix(source.folder) }
+        if open != source { text += prefix(source.directory) }
         text += bytes
         if isWhole { text.append(UInt8(ascii: "\n")) }
         open = isWhole ? nil : source

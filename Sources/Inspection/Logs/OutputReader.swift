@@ -1,12 +1,12 @@
-// The entries of one folder of a log, in their order, and over the renaming of its files.
+// The entries of one directory of a log, in their order, and over the renaming of its files.
 
 import CLinuxShims
 import Glibc
 import Workloads
 
 struct OutputReader {
-    let folder: OutputFolder
-    /// Whether it goes on where the folder's files do.
+    let directory: OutputDirectory
+    /// Whether it goes on where the directory's files do.
     private let isWhole: Bool
     /// What is still to be read; the first of them is being read.
     private var files: [OutputFile]
@@ -22,14 +22,18 @@ struct OutputReader {
     private var hits: [Int] = []
 
     /// - Parameter since: files that were last written before this second aren't read.
-    init(_ folder: OutputFolder, filter: LogFilter? = nil, since: Int? = nil) {
-        (self.folder, self.filter, isWhole) = (folder, filter, true)
-        files = folder.files()
+    init(_ directory: OutputDirectory, filter: LogFilter? = nil, since: Int? = nil) {
+        self.directory = directory
+        self.filter = filter
+        isWhole = true
+        files = directory.files()
         while let since, files.count > 1, files[0].modified < since { files.removeFirst() }
     }
 
-    private init(_ folder: OutputFolder, only file: OutputFile, filter: LogFilter?) {
-        (self.folder, self.filter, isWhole) = (folder, filter, false)
+    private init(_ directory: OutputDirectory, only file: OutputFile, filter: LogFilter?) {
+        self.directory = directory
+        self.filter = filter
+        isWhole = false
         files = [file]
     }
 
@@ -39,7 +43,7 @@ struct OutputReader {
     mutating func skip(toLast count: Int, where isWanted: (OutputLine) -> Bool) -> Int {
         var lines = 0
         for (index, file) in files.enumerated().reversed() {
-            var reader = OutputReader(folder, only: file, filter: filter)
+            var reader = OutputReader(directory, only: file, filter: filter)
             var counted = LineCount()
             while reader.advance(), let line = reader.next {
                 if isWanted(line) { lines += counted.add(line) }
@@ -101,7 +105,8 @@ struct OutputReader {
             while line > start, bytes[line - 1] != UInt8(ascii: "\n") { line -= 1 }
             start = line
         }
-        (self.hits, self.start) = (hits, start)
+        self.hits = hits
+        self.start = start
     }
 
     private static func newline(in bytes: [UInt8], from start: Int) -> Int? {
@@ -116,7 +121,8 @@ struct OutputReader {
     /// Adds to the buffer what comes next, from the next file where one is at its end.
     private mutating func read() -> Bool {
         buffer.removeFirst(start)
-        (start, hits) = (0, [])
+        start = 0
+        hits = []
         while true {
             if let file = files.first, append(file) { return true }
             if files.count > 1 {
@@ -132,12 +138,12 @@ struct OutputReader {
     /// Looks for the files that follow the last one, which stays the first: something may have come to it between
     /// the reading and the renaming.
     private mutating func goOn() -> Bool {
-        let newest = FileIdentity(path: folder.path + "/" + MeshPaths.outputName)
+        let newest = FileIdentity(path: directory.path + "/" + MeshPaths.outputName)
         guard isWhole, let newest, newest != files.first?.identity else { return false }
-        var following = folder.files()
+        var following = directory.files()
         if let last = files.first {
-            if let place = following.firstIndex(where: { $0.identity == last.identity }) {
-                following.removeFirst(place + 1)
+            if let index = following.firstIndex(where: { $0.identity == last.identity }) {
+                following.removeFirst(index + 1)
             } else {
                 hasMissed = true
             }

@@ -79,7 +79,7 @@ package struct HostFigures {
                     "mesh_host_up", "Whether a host of the domain answers this one.", host.isAlive ? 1 : 0,
                     ["host": host.hostStatus.host])
             }
-            for work in (try? WaitingWork.all(hosts)) ?? [] {
+            for work in (try? PendingWorkload.all(hosts)) ?? [] {
                 text.add(
                     "mesh_workload_waiting", "A workload of the domain that no living host runs.", 1,
                     ["workload": "\(work.workload)"])

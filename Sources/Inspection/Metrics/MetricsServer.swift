@@ -11,23 +11,23 @@ package struct MetricsServer {
     private let listener: Int32
 
     /// - Parameter address: `127.0.0.1:9464` or `[::1]:9464`.
-    package init(_ address: String) throws(Complaint) {
+    package init(_ address: String) throws(CommandError) {
         let fix = "give an address and port such as 127.0.0.1:9464"
         let host: String
         let port: UInt16
         do throws(ConfigurationError) {
             (host, port) = try ConfigurationGrammar.hostAndPort(address, fix: fix)
         } catch {
-            throw Complaint(error.what, fix: error.fix, exitCode: 64)
+            throw CommandError(error.what, fix: error.fix, exitCode: 64)
         }
         guard let found = try? ResolvedAddress.all(of: host, port: port, isNumeric: true).first else {
-            throw Complaint("\"\(host)\" is not an address", fix: fix, exitCode: 64)
+            throw CommandError("\"\(host)\" is not an address", fix: fix, exitCode: 64)
         }
         let socket = Socket.listening(at: found, backlog: 16, isBlocking: false) {
             Socket.set(.reuseAddress, on: $0)
         }
         guard let socket else {
-            throw Complaint(
+            throw CommandError(
                 "\(address) can't be listened on: \(errorText(errno))", fix: "choose another port or address")
         }
         listener = socket

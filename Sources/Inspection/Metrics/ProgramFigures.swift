@@ -25,7 +25,8 @@ package struct ProgramFigures {
         func limit(_ amount: UInt64?) -> JSON {
             amount.flatMap { $0 > 0 ? .number(Int(clamping: $0)) : nil } ?? .null
         }
-        let (usage, limits) = (ProcessUsage(below: launcher, isExact: true), instance.configuration?.limits)
+        let usage = ProcessUsage(below: launcher, isExact: true)
+        let limits = instance.configuration?.limits
         let kept = host.kept.first { $0.process == launcher }
         let end = kept.flatMap { host.ends[$0.slot] }
         json = .object([
@@ -62,7 +63,7 @@ package struct ProgramFigures {
         let end = json["last_end"].text.map { "\(json["last_end_time"].text ?? ""): \($0)" }
         return [
             ["memory", memory],
-            ["processor time", Amount.span(milliseconds: json["cpu_ms"].integer) + limit],
+            ["processor time", Amount.duration(milliseconds: json["cpu_ms"].integer) + limit],
             ["health", health], ["restarts", restarts], ["last end", end ?? "-"],
         ].filter { $0[1] != "-" }
     }

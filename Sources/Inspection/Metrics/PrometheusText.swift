@@ -30,11 +30,11 @@ package enum PrometheusText {
     /// The families of one answer, in its order.
     package static func families(in text: String) -> [ScrapedFamily] {
         var families: [ScrapedFamily] = []
-        var places: [String: Int] = [:]
+        var positions: [String: Int] = [:]
         func place(_ name: String) -> Int {
-            if let place = places[name] { return place }
+            if let place = positions[name] { return place }
             families.append(ScrapedFamily(name: name, type: "untyped", help: ""))
-            places[name] = families.count - 1
+            positions[name] = families.count - 1
             return families.count - 1
         }
         for line in text.split(separator: "\n") {
@@ -46,7 +46,7 @@ package enum PrometheusText {
                 if words[1] == "TYPE", types.contains(rest) { families[place(String(words[2]))].type = rest }
             } else if let sample = MetricSample(parsing: line) {
                 let family = familyNames(of: sample.name).first { name in
-                    places[name].map { families[$0].has(sample.name) } ?? false
+                    positions[name].map { families[$0].has(sample.name) } ?? false
                 }
                 families[place(family ?? sample.name)].samples.append(sample)
             }

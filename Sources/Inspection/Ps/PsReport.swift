@@ -9,26 +9,28 @@ import Workloads
 
 package enum PsReport {
     /// - Parameter runner: nil where no workload is managed.
-    package static func answer(_ runner: RunnerClient?, hosts: HostSelection, isJSON: Bool) throws -> Answer {
+    package static func answer(_ runner: RunnerClient?, hosts: HostSelection, isJSON: Bool) throws
+        -> CommandOutput
+    {
         guard let runner else {
-            return Answer(
+            return CommandOutput(
                 text: isJSON
                     ? "\(JSON.object(["workloads": .list([])]))\n"
                     : "No workload is managed here. mesh apply FILE keeps a program running.\n")
         }
         runner.keepAnswers()
         let domain = (try? DomainHosts(runner)) ?? nil
-        let waiting = domain.flatMap { try? WaitingWork.all($0) } ?? []
+        let waiting = domain.flatMap { try? PendingWorkload.all($0) } ?? []
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainView(knowing: hosts, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)
         let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.isTroubled) ? 1 : 0
-        func programs(_ row: PsRow) -> [ProgramStanding] {
+        func programs(_ row: PsRow) -> [ProgramStatus] {
             row.kept.process == 0 ? [] : Instance.programs(ofLauncher: row.kept.process, in: runner.paths)
         }
         guard !isJSON else {
             let members = rows.map { $0.adjusting(PsReport.json($0.kept, waits: $0.waits, programs($0))) }
-            return Answer(
+            return CommandOutput(
                 text:
                     "\(JSON.object(["workloads": .list(members), "waiting": .list(waiting.map(\.json))]))\n",
                 exitCode: exitCode)
@@ -37,25 +39,26 @@ package enum PsReport {
         var table = Table(
             ["WORKLOAD", "STATE", ">FOR", ">RESTARTS"] + (hasHosts ? ["HOST"] : []) + ["LAST END", "FILE"])
         for row in rows {
-            let (kept, host) = (row.kept, hasHosts ? [row.host ?? (row.isPlaceless ? "-" : view.own)] : [])
+            let kept = row.kept
+            let host = hasHosts ? [row.host ?? (row.isPlaceless ? "-" : view.own)] : []
             table.add(
-                [kept.slot.description] + row.stateAndSpan + ["\(kept.restarts)"] + host + [
+                [kept.slot.description] + row.stateAndDuration + ["\(kept.restarts)"] + host + [
                     PsReport.short(kept.lastEnd), kept.source,
                 ])
             for program in programs(row) { table.add(PsReport.row(program, host: host.map { _ in "" })) }
         }
         let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
         let troubles = (scales + list.setbacks + rows.compactMap(\.trouble)).map { Table.visible($0) + "\n" }
-        return Answer(
+        return CommandOutput(
             text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
     }
 
     /// One of a workload's programs, below it.
-    private static func row(_ program: ProgramStanding, host: [String]) -> [String] {
-        let span = program.isRunning ? WallClock.now() - Int(program.since / 1000) : 0
+    private static func row(_ program: ProgramStatus, host: [String]) -> [String] {
+        let duration = program.isRunning ? WallClock.now() - Int(program.since / 1000) : 0
         let state = program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended"
         return [
-            "  \(program.name)", state, program.isRunning ? Amount.span(seconds: max(0, span)) : "",
+            "  \(program.name)", state, program.isRunning ? Amount.duration(seconds: max(0, duration)) : "",
             "\(program.restarts)",
         ]
             + host + [program.lastEnd.map(PsReport.text) ?? "-", ""]
@@ -70,12 +73,12 @@ package enum PsReport {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
     }
 
-    private static func json(_ kept: ManagedWorkload, waits: String?, _ programs: [ProgramStanding]) -> JSON {
+    private static func json(_ kept: ManagedWorkload, waits: String?, _ programs: [ProgramStatus]) -> JSON {
         .object([
             "workload": .text(kept.workload.description), "instance": .number(Int(kept.number) + 1),
             "state": .text(kept.state.rawValue),
             "launcher_pid": kept.process == 0 ? .null : .number(Int(kept.process)),
-            "span_ms": .number(Int(clamping: kept.span.milliseconds)),
+            "span_ms": .number(Int(clamping: kept.duration.milliseconds)),
             "restarts": .number(Int(clamping: kept.restarts)),
             "health": kept.health.map {
                 .object([

@@ -24,7 +24,8 @@ struct PsRow {
         let files = Dictionary(((try? view.domain?.placed().works) ?? []).map { ($0.workload, $0.source) }) {
             $1
         }
-        let (now, intruders) = (WallTime.current(), ReservedNamespace.intruders(among: files))
+        let now = WallTime.current()
+        let intruders = ReservedNamespace.intruders(among: files)
         let told = others.flatMap { other in
             instances(of: other.hostStatus, intruders, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
@@ -58,37 +59,38 @@ struct PsRow {
         let told = status.details.instances?.map { $0.row(at: now) } ?? []
         let slots = Set(told.map(\.slot))
         return told
-            + status.claims.filter {
+            + status.assignments.filter {
                 !slots.contains($0.key) && !$0.key.workload.isHidden(besides: intruders)
             }.map { slot, claim in
                 let state: ManagedWorkload.State =
                     claim.standing == .completed ? .ended : claim.standing == .ending ? .ending : .running
                 var kept = ManagedWorkload(
-                    workload: slot.workload, source: "", state: state, process: 0, span: .seconds(0),
+                    workload: slot.workload, source: "", state: state, process: 0, duration: .seconds(0),
                     restarts: 0, lastEnd: "")
-                (kept.number, kept.isUnready) = (slot.number, claim.standing == .starting)
+                kept.number = slot.number
+                kept.isUnready = claim.standing == .starting
                 return kept
             }
     }
 
     /// A stopped workload of which this host has no instance.
-    var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.span.nanoseconds == 0 }
+    var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0 }
 
-    /// `WaitingWork` judges the work of lost hosts.
+    /// `PendingWorkload` judges the work of lost hosts.
     var isTroubled: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
-    var stateAndSpan: [String] {
+    var stateAndDuration: [String] {
         if isLost { return ["host doesn't answer", "-"] }
-        if kept.state == .ended, let span = Amount.span(until: kept.nextRun) {
-            return ["runs next", "in \(span)"]
+        if kept.state == .ended, let duration = Amount.duration(until: kept.nextRun) {
+            return ["runs next", "in \(duration)"]
         }
-        let span = Amount.span(seconds: Int(kept.span.milliseconds / 1000))
-        if kept.state == .waiting, waits == nil, host == nil || kept.span.nanoseconds > 0 {
-            return ["starts again", "in " + span]
+        let duration = Amount.duration(seconds: Int(kept.duration.milliseconds / 1000))
+        if kept.state == .waiting, waits == nil, host == nil || kept.duration.nanoseconds > 0 {
+            return ["starts again", "in " + duration]
         }
         return [
             kept.state.rawValue + (kept.health.map { " (\($0.state))" } ?? "")
-                + (kept.isUnready ? " (not ready)" : ""), span,
+                + (kept.isUnready ? " (not ready)" : ""), duration,
         ]
     }
 

@@ -14,7 +14,7 @@ struct WorkloadList {
     private(set) var setbacks: [String] = []
 
     /// - Parameter scopes: this host's own first.
-    init(_ scopes: [DomainHosts]) throws(Complaint) {
+    init(_ scopes: [DomainHosts]) throws(CommandError) {
         rows = try scopes[0].runner.list()
         var works: [PlacedList.Work] = []
         for hosts in scopes {
@@ -28,7 +28,7 @@ struct WorkloadList {
             .sorted { $0.slot < $1.slot }
     }
 
-    private mutating func add(_ list: PlacedList, of hosts: DomainHosts) throws(Complaint) {
+    private mutating func add(_ list: PlacedList, of hosts: DomainHosts) throws(CommandError) {
         let view = try hosts.view()
         setbacks += view.setbacks.map { host, setback in
             "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
@@ -41,14 +41,14 @@ struct WorkloadList {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
-            // `WaitingWork` tells of the domain's.
+            // `PendingWorkload` tells of the domain's.
             let missing = hosts.scope == .domain ? [] : view.unassigned(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }
             let waiting = missing + known.filter { isHeldUp($0, view) }.map(\.slot)
             guard !waiting.isEmpty else { continue }
-            if let holdup = view.holdup(of: work.workload, in: hosts.scope) {
-                let text = try hosts.wording(of: try hosts.resolved(holdup))
+            if let waitReason = view.waitReason(of: work.workload, in: hosts.scope) {
+                let text = try hosts.wording(of: try hosts.resolved(waitReason))
                 for slot in waiting { waits[slot] = text }
             } else if let answer = view.answers(to: work.workload).first(where: { $0.host == list.host }) {
                 for slot in missing { waits[slot] = "for a host: \(answer.host) \(answer.wording)" }
@@ -58,8 +58,8 @@ struct WorkloadList {
 
     /// Whether its start is due, or it runs by a former version.
     private func isHeldUp(_ row: ManagedWorkload, _ view: HostPlacer) -> Bool {
-        if row.state == .waiting { return row.span.nanoseconds == 0 }
-        return view.hostStatus.claims[row.slot].map { $0.version != view.specs[row.workload]?.version }
+        if row.state == .waiting { return row.duration.nanoseconds == 0 }
+        return view.hostStatus.assignments[row.slot].map { $0.version != view.specs[row.workload]?.version }
             ?? false
     }
 }
@@ -67,7 +67,7 @@ struct WorkloadList {
 extension ManagedWorkload {
     fileprivate init(_ work: PlacedList.Work, _ state: State, number: UInt32 = 0) {
         self.init(
-            workload: work.workload, source: work.source, state: state, process: 0, span: .seconds(0),
+            workload: work.workload, source: work.source, state: state, process: 0, duration: .seconds(0),
             restarts: 0,
             lastEnd: "")
         self.number = number

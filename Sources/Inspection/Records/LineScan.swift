@@ -75,11 +75,12 @@ extension UnsafeRawBufferPointer {
         // A colon is rarer in JSON than a quotation mark.
         let anchor = wanted.firstIndex(of: UInt8(ascii: ":")) ?? 0
         let last = count - wanted.count + anchor
-        var place = start + anchor
-        while place <= last, let hit = memchr(base + place, Int32(wanted[anchor]), last + 1 - place) {
-            place = UnsafeRawPointer(hit) - base
-            if memcmp(base + place - anchor, first, wanted.count) == 0 { return place - anchor }
-            place += 1
+        var position = start + anchor
+        while position <= last, let hit = memchr(base + position, Int32(wanted[anchor]), last + 1 - position)
+        {
+            position = UnsafeRawPointer(hit) - base
+            if memcmp(base + position - anchor, first, wanted.count) == 0 { return position - anchor }
+            position += 1
         }
         return nil
     }

@@ -11,7 +11,7 @@
 //   Where a sidecar drops its oldest file, a line says which hash that ended in, and the first line that is kept is
 //   proved by it: one that was taken out there is found, too. Sidecars of earlier releases didn't write that line.
 //
-//   Two things can't be seen by the chain alone: lines cut off at the very end, and a file that was written anew as a
+//   Two things can't be seen by the chain alone: lines cut off at the very end, and a file that was rewritten as a
 //   whole. The signatures show these, see `RecordSignatures`.
 
 import Glibc
@@ -29,7 +29,7 @@ package struct RecordChain {
         /// A part of a line.
         case torn
         /// It begins a chain where one should go on.
-        case begunAnew = "begun-anew"
+        case begunAgain = "begun-anew"
     }
 
     package struct Break {
@@ -89,7 +89,7 @@ package struct RecordChain {
         }
         if RecordChain.hash(body, RecordChain.beginning) == chain {
             if previous == nil, !isUncertain { return }
-            return found(.begunAnew, file, number)
+            return found(.begunAgain, file, number)
         }
         // A line that was torn, and the next one written right after it.
         if let rest = RecordChain.lastRecord(in: body),
@@ -164,12 +164,12 @@ package struct RecordChain {
             line[line.count - 2] == UInt8(ascii: "\""), line[line.count - 1] == UInt8(ascii: "}")
         else { return nil }
         let chain = hash(UnsafeRawBufferPointer(rebasing: line[..<start]), previous)
-        var place = start + markerBytes
+        var position = start + markerBytes
         for byte in chain {
-            guard line[place] == Hex.digit(byte >> 4), line[place + 1] == Hex.digit(byte & 15) else {
+            guard line[position] == Hex.digit(byte >> 4), line[position + 1] == Hex.digit(byte & 15) else {
                 return nil
             }
-            place += 2
+            position += 2
         }
         return chain
     }
@@ -206,10 +206,10 @@ package struct RecordChain {
     /// The last whole record of a line that begins with a part of one.
     private static func lastRecord(in body: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         var last: Int?
-        var place = 1
-        while let next = body.index(of: #"{"time":""#, from: place) {
+        var position = 1
+        while let next = body.index(of: #"{"time":""#, from: position) {
             last = next
-            place = next + 1
+            position = next + 1
         }
         return last.map { UnsafeRawBufferPointer(rebasing: body[$0...]) }
     }

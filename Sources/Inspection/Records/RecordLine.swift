@@ -27,12 +27,12 @@ package struct RecordLine {
     /// Nil where this isn't a record.
     package init?(_ line: UnsafeRawBufferPointer) {
         guard line.first == UInt8(ascii: "{"), line.last == UInt8(ascii: "}") else { return nil }
-        var place = 0
+        var position = 0
         func value(_ name: StaticString) -> Range<Int>? {
-            guard let start = line.index(of: name, from: place) else { return nil }
+            guard let start = line.index(of: name, from: position) else { return nil }
             let first = start + name.utf8CodeUnitCount
             guard let end = RecordLine.end(of: line, from: first) else { return nil }
-            place = end
+            position = end
             if line[first] == UInt8(ascii: "\"") { return (first + 1)..<end }
             // `null` says as much as an empty text.
             return line[first] == UInt8(ascii: "n") ? first..<first : first..<end
@@ -45,10 +45,17 @@ package struct RecordLine {
             let sent = value(#""bytes_sent":"#), let received = value(#""bytes_recv":"#)
         else { return nil }
         bytes = line
-        (self.time, self.event, self.flow, self.direction) = (time, event, flow, direction)
-        (self.flowProtocol, self.port, self.source) = (flowProtocol, port, source)
-        (self.destination, destinationAddress) = (destination, address)
-        (self.sent, self.received) = (sent, received)
+        self.time = time
+        self.event = event
+        self.flow = flow
+        self.direction = direction
+        self.flowProtocol = flowProtocol
+        self.port = port
+        self.source = source
+        self.destination = destination
+        destinationAddress = address
+        self.sent = sent
+        self.received = received
     }
 
     /// What isn't of a flow: a signature, a gap, or what was removed.
@@ -76,9 +83,10 @@ package struct RecordLine {
 
     /// `{"time":"2026-01-01T00:00:00.000Z","event":"…",`: its place is fixed.
     private static func hasEvent(_ line: UnsafeRawBufferPointer, _ event: StaticString) -> Bool {
-        let (place, count) = (33, event.utf8CodeUnitCount)
-        guard line.count > place + count else { return false }
-        return UnsafeRawBufferPointer(rebasing: line[place..<(place + count)]).index(of: event) == 0
+        let position = 33
+        let count = event.utf8CodeUnitCount
+        guard line.count > position + count else { return false }
+        return UnsafeRawBufferPointer(rebasing: line[position..<(position + count)]).index(of: event) == 0
     }
 
     package func text(_ range: Range<Int>) -> String {
@@ -114,19 +122,23 @@ package struct RecordLine {
     /// Where the value that begins at `first` ends: before a text's last quotation mark, or after a number.
     private static func end(of line: UnsafeRawBufferPointer, from first: Int) -> Int? {
         guard first < line.count, let base = line.baseAddress else { return nil }
-        var place = first
+        var position = first
         guard line[first] == UInt8(ascii: "\"") else {
-            while place < line.count, line[place] != UInt8(ascii: ","), line[place] != UInt8(ascii: "}") {
-                place += 1
+            while position < line.count, line[position] != UInt8(ascii: ","),
+                line[position] != UInt8(ascii: "}")
+            {
+                position += 1
             }
-            return place < line.count ? place : nil
+            return position < line.count ? position : nil
         }
-        while place + 1 < line.count, let hit = memchr(base + place + 1, 0x22, line.count - place - 1) {
-            place = UnsafeRawPointer(hit) - base
+        while position + 1 < line.count,
+            let hit = memchr(base + position + 1, 0x22, line.count - position - 1)
+        {
+            position = UnsafeRawPointer(hit) - base
             // One behind an odd number of backslashes belongs to the text.
             var slashes = 0
-            while line[place - 1 - slashes] == UInt8(ascii: "\\") { slashes += 1 }
-            if slashes % 2 == 0 { return place }
+            while line[position - 1 - slashes] == UInt8(ascii: "\\") { slashes += 1 }
+            if slashes % 2 == 0 { return position }
         }
         return nil
     }

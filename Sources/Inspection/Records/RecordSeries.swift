@@ -8,7 +8,7 @@ import Primitives
 package struct RecordSeries {
     /// Of the file that is written: `…/INSTANCE.jsonl`. It may be missing.
     package let base: String
-    /// `namespace/name`, as the folders say it.
+    /// `namespace/name`, as the directories say it.
     package let workload: String
     package let instance: String
     /// The files that exist, the oldest first.
@@ -67,7 +67,7 @@ package final class OpenSeries {
     private let descriptors: [Int32]
 
     /// Fails where a file can't be read. A series that is rotated meanwhile is opened again.
-    package init(_ base: String) throws(Complaint) {
+    package init(_ base: String) throws(CommandError) {
         for _ in 0..<8 {
             let series = RecordSeries(holding: base)
             let opened = series.paths.map { open($0, O_RDONLY | O_CLOEXEC) }
@@ -82,18 +82,19 @@ package final class OpenSeries {
             }
             for descriptor in opened where descriptor >= 0 { close(descriptor) }
             if let failed = zip(series.paths, opened).first(where: { $0.1 < 0 && access($0.0, F_OK) == 0 }) {
-                throw Complaint(
+                throw CommandError(
                     "\(failed.0) can't be read: \(errorText(code))",
                     fix: "run this as the user whose records they are", exitCode: 2)
             }
         }
-        throw Complaint("\(base) is rotated faster than it can be read", fix: "try again", exitCode: 2)
+        throw CommandError("\(base) is rotated faster than it can be read", fix: "try again", exitCode: 2)
     }
 
     deinit { for descriptor in descriptors { close(descriptor) } }
 
     /// Calls `body` with each line, with its file's place and its number from 1 on, the oldest first.
-    package func readLines(_ body: (UnsafeRawBufferPointer, LineScan.End, Int, Int) -> Void) throws(Complaint)
+    package func readLines(_ body: (UnsafeRawBufferPointer, LineScan.End, Int, Int) -> Void)
+        throws(CommandError)
     {
         for (file, descriptor) in descriptors.enumerated() {
             if file == descriptors.count - 1 { OpenSeries.awaitWholeLine(descriptor) }
@@ -104,7 +105,7 @@ package final class OpenSeries {
                 body(line, end, file, number)
             }
             guard code == 0 else {
-                throw Complaint(
+                throw CommandError(
                     "\(series.paths[file]) can't be read: \(errorText(code))", fix: "check the disk",
                     exitCode: 2)
             }

@@ -157,7 +157,7 @@ package struct RecordSignatures {
     ) -> String? {
         guard isAnybodyKnown else { return chain.leaf.identity?.description ?? "nobody" }
         // What a certificate's end closes is recorded after it, and signed within its time.
-        let skew = Limits.peerClockSkew + Limits.recordSignatureSpan
+        let skew = Limits.peerClockSkew + Limits.recordSignatureInterval
         var failure: TrustError?
         for bundle in bundles {
             do throws(TrustError) {

@@ -73,7 +73,7 @@ extension WorkloadConfiguration.Egress {
     }
 }
 
-extension Rehearsal.End {
+extension DecisionPreview.End {
     /// - Parameters:
     ///   - configuration: the answer to `GET /config`.
     ///   - status: the answer to `GET /status`.

@@ -34,7 +34,7 @@ package enum StatusReport {
                     instance.workload, report["version"].text ?? "-", instance.label, instance.state,
                     report["datapath"].text ?? "-", serves.isEmpty ? "-" : serves,
                     "\(report["peers"].list.count)", report["flows_open"].integer.map(String.init) ?? "-",
-                    Amount.span(seconds: report["uptime_seconds"].integer), instance.certificateState,
+                    Amount.duration(seconds: report["uptime_seconds"].integer), instance.certificateState,
                 ] + (hasPrograms ? [program.memory, program.restarts, program.health] : []))
         }
         return table.text
@@ -64,7 +64,7 @@ package enum StatusReport {
         }
         let egress = report["egress"].list.compactMap(\.text)
         if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
-        facts.add(["directory", instance.folder])
+        facts.add(["directory", instance.directory])
         // Facts have no titles: what remains of their line is its end.
         return facts.text + published(report["published"].list) + channels(report)
             + calls(report["calls"].list) + instances(report["calls"].list) + peers(report["peers"].list)

@@ -28,7 +28,7 @@ package struct TapLine {
             parts.append(
                 "sent \(Amount.bytes(record["bytes_sent"].integer)), "
                     + "received \(Amount.bytes(record["bytes_recv"].integer)) in "
-                    + Amount.span(milliseconds: record["duration_ms"].integer))
+                    + Amount.duration(milliseconds: record["duration_ms"].integer))
             parts.append(record["reason"].text ?? "")
         case "refused":
             parts.append(record["reason"].text ?? "")

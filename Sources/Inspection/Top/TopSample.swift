@@ -32,7 +32,7 @@ struct TopSample {
         var programProcessor: Double?
     }
 
-    static func all(in paths: MeshPaths) throws(Complaint) -> [TopSample] {
+    static func all(in paths: MeshPaths) throws(CommandError) -> [TopSample] {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/metrics")) })
         let host = HostFigures(paths)

@@ -15,10 +15,11 @@ package struct TopWatch {
     private var before: [String: TopSample] = [:]
 
     package init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
-        (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
+        reports = HostReports(paths: paths, covers: covers)
+        self.workload = workload
     }
 
-    package mutating func report() throws(Complaint) -> JSON {
+    package mutating func report() throws(CommandError) -> JSON {
         let samples = try TopSample.all(in: reports.paths).filter { sample in
             reports.isShown(sample.instance.workload, named: workload != nil)
                 && workload.map(sample.instance.isCalled) ?? true

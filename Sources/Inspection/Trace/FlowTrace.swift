@@ -20,8 +20,11 @@ package struct FlowTrace {
         let time: String
 
         init(side: Side, workload: String, instance: String, record: JSON, isLive: Bool) {
-            (self.side, self.workload, self.instance) = (side, workload, instance)
-            (self.record, self.isLive) = (record, isLive)
+            self.side = side
+            self.workload = workload
+            self.instance = instance
+            self.record = record
+            self.isLive = isLive
             time = record["time"].text ?? ""
         }
 
@@ -58,15 +61,15 @@ package struct FlowTrace {
         }
         let entry = Entry(
             side: side, workload: workload, instance: instance, record: record, isLive: isLive)
-        entries.insert(entry, at: place(of: entry.time))
+        entries.insert(entry, at: position(of: entry.time))
         return true
     }
 
     /// Behind all that isn't later: records mostly come in time's order.
-    private func place(of time: String) -> Int {
-        var place = entries.count
-        while place > 0, time < entries[place - 1].time { place -= 1 }
-        return place
+    private func position(of time: String) -> Int {
+        var position = entries.count
+        while position > 0, time < entries[position - 1].time { position -= 1 }
+        return position
     }
 
     private static func side(of record: JSON) -> Side? {

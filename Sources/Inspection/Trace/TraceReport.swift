@@ -55,7 +55,7 @@ package struct TraceReport {
             table.add([
                 entry.time, entry.side.rawValue, entry.event, Amount.bytes(entry.sent),
                 Amount.bytes(entry.received),
-                Amount.span(milliseconds: entry.record["duration_ms"].integer),
+                Amount.duration(milliseconds: entry.record["duration_ms"].integer),
                 entry.record["reason"].text ?? "",
             ])
         }

@@ -1,4 +1,4 @@
-// The other hosts that a verb asks, and what it says of those that it couldn't ask.
+// The other hosts that a command asks, and what it says of those that it couldn't ask.
 
 import Glibc
 import HostClient
@@ -62,7 +62,7 @@ package struct DomainView {
         includesOwn = host == ImageHost.ownName(paths)
         let names = known.map(\.hostStatus.host).sorted()
         guard includesOwn || names.contains(host) else {
-            throw Complaint(
+            throw CommandError(
                 "no host \"\(host)\" runs work of this domain",
                 fix: names.isEmpty ? "see mesh hosts" : "use one of: \(names.joined(separator: ", "))")
         }
@@ -91,7 +91,7 @@ package struct DomainView {
         }
         for other in others {
             if other.hostStatus.details.instances == nil {
-                let isConcerned = other.hostStatus.claims.keys.contains {
+                let isConcerned = other.hostStatus.assignments.keys.contains {
                     workloads.isEmpty || workloads.contains($0.workload)
                 }
                 if isConcerned {
@@ -112,11 +112,11 @@ package struct DomainView {
         known.contains { $0.hostStatus.host == host && !$0.isAlive }
     }
 
-    package mutating func fail(_ host: String, _ complaint: Complaint) {
+    package mutating func fail(_ host: String, _ failure: CommandError) {
         exitCode = 1
         note(
-            complaint == .silence
-                ? "\(host) doesn't answer, so its part is missing; \(complaint.fix)" : "\(host): \(complaint)"
+            failure == .silence
+                ? "\(host) doesn't answer, so its part is missing; \(failure.fix)" : "\(host): \(failure)"
         )
     }
 
@@ -139,7 +139,7 @@ package struct DomainView {
         var reports: [(host: String, report: JSON)] = []
         while !calls.open.isEmpty {
             for (host, event) in calls.events(of: calls.open) {
-                if case .failed(let complaint) = event { fail(host, complaint) }
+                if case .failed(let failure) = event { fail(host, failure) }
                 if case .bytes(let bytes) = event { reports.append((host, JSON(parsing: bytes) ?? .null)) }
             }
         }
@@ -160,8 +160,8 @@ package struct DomainView {
     }
 
     /// The answer, with the hosts that are missing from it.
-    package func completing(_ answer: Answer) -> Answer {
-        Answer(
+    package func completing(_ answer: CommandOutput) -> CommandOutput {
+        CommandOutput(
             text: answer.text, exitCode: answer.exitCode == 0 ? exitCode : answer.exitCode,
             warning: answer.warning + warning)
     }

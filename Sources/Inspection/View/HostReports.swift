@@ -46,7 +46,7 @@ package struct HostReports {
     }
 
     private func instances(_ name: String?, among all: [Instance]? = nil, withCarriers: Bool = false)
-        throws(Complaint) -> [Instance]
+        throws(CommandError) -> [Instance]
     {
         let instances = if let all { all } else { try Instance.all(in: paths) }
         return instances.filter {
@@ -89,7 +89,7 @@ package struct HostReports {
     }
 
     /// - Parameter files: of records.
-    package func edges(in files: [StoredRecords]) throws(Complaint) -> JSON {
+    package func edges(in files: [StoredRecords]) throws(CommandError) -> JSON {
         var table = EdgeTable()
         let unread = files.forEachLine { _, line in table.add(line) }
         for (_, flow) in Flow.live(of: try instances(nil)) {
@@ -100,9 +100,11 @@ package struct HostReports {
 
     // MARK: Refusals
 
-    private func refusals(of name: String?) throws(Complaint) -> JSON {
-        let (kept, running) = (StoredRecords.all(in: paths), try Instance.all(in: paths))
-        let (files, instances) = (records(name, among: kept), try instances(name, among: running))
+    private func refusals(of name: String?) throws(CommandError) -> JSON {
+        let kept = StoredRecords.all(in: paths)
+        let running = try Instance.all(in: paths)
+        let files = records(name, among: kept)
+        let instances = try instances(name, among: running)
         var refusals = RefusalList()
         for file in files {
             for flow in file.tail(bytes: HostReports.tailBytes) { refusals.add(flow, from: file) }

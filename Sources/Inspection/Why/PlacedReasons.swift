@@ -9,19 +9,19 @@ import Workloads
 struct PlacedReasons {
     private let name: WorkloadName
     private let opinions: [DomainHosts.Opinion]
-    private let waiting: [WaitingWork]
+    private let waiting: [PendingWorkload]
     private var takeover: TakeoverReport?
     /// How the last takeover went.
     private var lastTakeover: String?
 
     /// Nil where the hosts of the domain have no such workload.
-    init?(_ text: String, _ paths: MeshPaths) throws(Complaint) {
+    init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
         guard let hosts = DomainHosts.running(paths), let name = try hosts.workload(called: text) else {
             return nil
         }
         self.name = name
         opinions = try hosts.opinions(of: name)
-        waiting = try WaitingWork.all(hosts, of: name)
+        waiting = try PendingWorkload.all(hosts, of: name)
         guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }) else {
             return
         }

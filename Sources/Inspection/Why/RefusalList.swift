@@ -20,14 +20,15 @@ package struct RefusalList {
         var counted = 0
     }
 
-    private var found: [Key: ToldRefusal] = [:]
+    private var found: [Key: ReportedRefusal] = [:]
     private var tallies: [Key: [String: Tally]] = [:]
 
     package init() {}
 
     package mutating func add(_ flow: Flow, from file: StoredRecords) {
         guard ["denied", "refused", "repeated"].contains(flow.event) else { return }
-        var refusal = ToldRefusal(workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
+        var refusal = ReportedRefusal(
+            workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
         let key = Key(
             workload: file.workload, direction: flow.json["direction"].text ?? "",
             source: flow.json["src"]["identity"].text ?? "", tried: refusal.tried, rule: refusal.rule)
@@ -46,7 +47,7 @@ package struct RefusalList {
     mutating func add(callsTo callee: String, from file: StoredRecords, bytes: Int) {
         let name = MeshNames.dashed(callee)
         for flow in file.tail(bytes: bytes) {
-            guard let called = ToldRefusal(workload: file.workload, record: flow, time: "").name("dst"),
+            guard let called = ReportedRefusal(workload: file.workload, record: flow, time: "").name("dst"),
                 called.name == name || called.description == name
             else { continue }
             add(flow, from: file)
@@ -68,7 +69,7 @@ package struct RefusalList {
     }
 
     /// The newest first.
-    package var all: [ToldRefusal] {
+    package var all: [ReportedRefusal] {
         found.map { key, refusal in
             var refusal = refusal
             refusal.count = (tallies[key] ?? [:]).values.reduce(0) { $0 + max($1.records, $1.counted) }
@@ -77,7 +78,7 @@ package struct RefusalList {
     }
 
     /// The newest first. Where both ends have a refusal on record, the caller's stands for it.
-    package static func toldOnce(_ refusals: [ToldRefusal]) -> [ToldRefusal] {
+    package static func toldOnce(_ refusals: [ReportedRefusal]) -> [ReportedRefusal] {
         let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.ends))
         return refusals.filter { $0.isOutbound || !callers.contains($0.ends) }.sorted {
             ($0.time, $0.tried) > ($1.time, $1.tried)

@@ -23,10 +23,10 @@ package struct WhyReport {
 
     package var knowsWorkload: Bool { placed != nil || reports.contains { $0.report["known"].bool == true } }
 
-    package func answer(last: Int, isJSON: Bool) throws -> Answer {
+    package func answer(last: Int, isJSON: Bool) throws -> CommandOutput {
         let paths: MeshPaths = view.paths
         let refusals = reports.flatMap { host, report in
-            report["refusals"].list.map { ToldRefusal($0, of: host) }
+            report["refusals"].list.map { ReportedRefusal($0, of: host) }
         }
         let instances = try Instance.all(in: paths)
         let told = RefusalList.toldOnce(refusals).prefix(last).map { refusal in
@@ -43,13 +43,13 @@ package struct WhyReport {
                 [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
             let troubles = reports.flatMap { host, report in report["states"].list.map { $0.from(host) } }
             if !troubles.isEmpty { members.append(.init(key: "states", value: .list(troubles))) }
-            return view.completing(Answer(text: "\(JSON.object(members))\n"))
+            return view.completing(CommandOutput(text: "\(JSON.object(members))\n"))
         }
         let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
         let none = Table.visible("No refusal\(workload.map { " of \($0)" } ?? "") is on record.") + "\n"
         let now = WallClock.now()
         return view.completing(
-            Answer(
+            CommandOutput(
                 text: (placed?.text ?? "") + states
                     + (told.isEmpty ? none : told.map { $0.text(at: now) }.joined())))
     }

@@ -14,8 +14,9 @@ struct Account: Equatable, Sendable {
     /// Asks the password file once, and not at all where the answer is known: that takes a millisecond.
     static func current() -> Account {
         var account = Account(userID: geteuid(), groupID: getegid(), name: "\(geteuid())", home: nil)
-        if account.userID == 0, let home = Folders.environment("HOME") {
-            (account.name, account.home) = ("root", home)
+        if account.userID == 0, let home = Directories.environment("HOME") {
+            account.name = "root"
+            account.home = home
             return account
         }
         if let entry = getpwuid(account.userID) {
@@ -35,7 +36,7 @@ struct Account: Equatable, Sendable {
             home: String(cString: entry.pointee.pw_dir))
     }
 
-    /// Gives this process this account's ids and groups, for good, and the environment of its owner.
+    /// Gives this process this account's ids and groups, permanently, and the environment of its owner.
     func become() throws(LaunchFailure) {
         try checked(initgroups(name, groupID), "can't take the groups of \(name)")
         try checked(setgid(groupID), "can't become group \(groupID) of \(name)")

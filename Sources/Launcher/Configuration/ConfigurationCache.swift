@@ -60,24 +60,24 @@ enum ConfigurationCache {
 
     /// Best effort: without a cache the next launch compiles again.
     private static func keep(_ bytes: [UInt8], as path: String, paths: MeshPaths, account: Account) {
-        let folder = paths.cache + "/config"
+        let directory = paths.cache + "/config"
         do throws(LaunchFailure) {
-            try Folders.make(paths.cache, owner: account.userID, setting: "MESH_CACHE_DIR")
-            try Folders.make(folder, owner: account.userID, setting: "MESH_CACHE_DIR")
-            let draft = "\(folder)/draft-\(getpid())"
+            try Directories.make(paths.cache, owner: account.userID, setting: "MESH_CACHE_DIR")
+            try Directories.make(directory, owner: account.userID, setting: "MESH_CACHE_DIR")
+            let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(path, with: bytes, isDurable: false, draft: draft))
-            trim(folder)
+            trim(directory)
         } catch {}
     }
 
     /// The oldest half goes once there are too many: each change of a file has left one.
-    private static func trim(_ folder: String) {
-        let names = FileBytes.names(in: folder)
+    private static func trim(_ directory: String) {
+        let names = FileBytes.names(in: directory)
         guard names.count > Limits.compiledFilesMaximum else { return }
         let files = names.map { name -> (time: Int, path: String) in
             var status = stat()
-            lstat("\(folder)/\(name)", &status)
-            return (status.st_mtim.tv_sec, "\(folder)/\(name)")
+            lstat("\(directory)/\(name)", &status)
+            return (status.st_mtim.tv_sec, "\(directory)/\(name)")
         }
         for file in files.sorted(by: { $0 < $1 }).prefix(names.count / 2) { unlink(file.path) }
     }
@@ -102,6 +102,6 @@ enum ConfigurationCache {
 }
 
 extension Limits {
-    /// Configs in their canonical form, which are made anew when they are missing.
+    /// Configs in their canonical form, which are made again when they are missing.
     static let compiledFilesMaximum = 1_024
 }

@@ -16,18 +16,18 @@ enum ExecutableDigest {
     /// hashed isn't read again.
     static func of(_ file: OpenFile, cache: String) -> [UInt8]? {
         guard file.stamp.size <= bytesMaximum else { return nil }
-        let folder = cache + "/digests"
+        let directory = cache + "/digests"
         let stamp = file.stamp
         let kept =
-            "\(folder)/\(stamp.device)-\(stamp.inode)-\(stamp.size)-"
+            "\(directory)/\(stamp.device)-\(stamp.inode)-\(stamp.size)-"
             + (stamp.modified + stamp.changed).map(String.init).joined(separator: "-")
         if let digest = FileBytes.read(kept), digest.count == 32 { return digest }
         guard let digest = hash(file.descriptor) else { return nil }
         guard time(nil) - max(stamp.modified[0], stamp.changed[0]) >= settled else { return digest }
         do throws(LaunchFailure) {
-            try Folders.make(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
-            try Folders.make(folder, owner: geteuid(), setting: "MESH_CACHE_DIR")
-            let draft = "\(folder)/draft-\(getpid())"
+            try Directories.make(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
+            try Directories.make(directory, owner: geteuid(), setting: "MESH_CACHE_DIR")
+            let draft = "\(directory)/draft-\(getpid())"
             try checked(FileBytes.replace(kept, with: digest, isDurable: false, draft: draft))
         } catch {
             // Without a cache the next launch hashes again.

@@ -3,8 +3,8 @@
 import Glibc
 
 struct Programs: Equatable, Sendable {
-    /// The folder of the launcher's own executable.
-    let folder: String
+    /// The directory of the launcher's own executable.
+    let directory: String
 
     static func beside() throws(LaunchFailure) -> Programs {
         var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
@@ -13,16 +13,17 @@ struct Programs: Equatable, Sendable {
             fix: { _ in "mount /proc" })
         let path = String(decoding: buffer[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
         let end = path.lastIndex(of: "/") ?? path.startIndex
-        return Programs(folder: String(path[..<end]))
+        return Programs(directory: String(path[..<end]))
     }
 
     /// One of mesh's own programs: beside the launcher, else on the PATH.
     func own(_ name: String) throws(LaunchFailure) -> String {
-        let near = folder + "/" + name
+        let near = directory + "/" + name
         if access(near, X_OK) == 0 { return near }
         if case .found(let path) = Programs.search(SystemText(name)) { return path.description }
         throw LaunchFailure(
-            "\(name) is neither in \(folder) nor on the PATH", fix: "install all of mesh's programs together")
+            "\(name) is neither in \(directory) nor on the PATH",
+            fix: "install all of mesh's programs together")
     }
 
     enum Search: Equatable {
@@ -42,9 +43,10 @@ struct Programs: Equatable, Sendable {
         if name.bytes.contains(slash) { return judge(name) }
         var denied: SystemText?
         let list = path ?? []
-        let folders = list.isEmpty ? Array("/usr/local/bin:/usr/bin:/bin".utf8) : list
-        for folder in folders.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false) {
-            let path = SystemText((folder.isEmpty ? [UInt8(ascii: ".")] : folder) + [slash] + name.bytes)
+        let directories = list.isEmpty ? Array("/usr/local/bin:/usr/bin:/bin".utf8) : list
+        for directory in directories.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false) {
+            let path = SystemText(
+                (directory.isEmpty ? [UInt8(ascii: ".")] : directory) + [slash] + name.bytes)
             switch judge(path) {
             case .found: return .found(path)
             case .notExecutable: denied = denied ?? path

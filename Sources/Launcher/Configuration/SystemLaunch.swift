@@ -1,6 +1,6 @@
 // Root launches for a Unix user: `user: NAME`.
 //
-// Such an instance has its folders in mesh's own places, since a service's home is often nowhere, and belongs
+// Such an instance has its directories in mesh's own places, since a service's home is often nowhere, and belongs
 // to root's node. That node's issuer gives the name to the user because root's launcher asks it to.
 
 import Glibc
@@ -11,9 +11,9 @@ import Workloads
 
 enum SystemLaunch {
     /// - Parameters:
-    ///   - system: root's folders.
+    ///   - system: root's directories.
     ///   - isDry: nothing is made, and nobody told.
-    /// - Returns: the user, and its folders.
+    /// - Returns: the user, and its directories.
     static func become(
         _ name: String, workload: WorkloadName, executable: GrantedExecutable?, system: MeshPaths,
         isDry: Bool
@@ -30,7 +30,7 @@ enum SystemLaunch {
                 IssuerGrant(userID: account.userID, workload: workload, executable: executable))
         }
         try account.become()
-        let paths = Folders.paths(
+        let paths = Directories.paths(
             for: account, overrides: ["MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state])
         return (account, paths)
     }
@@ -40,7 +40,7 @@ enum SystemLaunch {
         _ system: MeshPaths, _ runtime: String, _ grant: IssuerGrant
     ) throws(LaunchFailure) {
         let node = runtime + "/node"
-        if symlink(system.nodeFolder, node) < 0, errno != EEXIST {
+        if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
             throw LaunchFailure("can't make the link \(node): \(errorText(errno))", fix: "")
         }
         // Only the system's node serves other users.
@@ -48,14 +48,14 @@ enum SystemLaunch {
         try IssuerConnection.register(grant, system)
     }
 
-    /// A folder `user/UID` of the account's own, below one of root's that it can pass through.
+    /// A directory `user/UID` of the account's own, below one of root's that it can pass through.
     private static func give(
         _ account: Account, below top: String, _ variable: String
     ) throws(LaunchFailure) {
         if !mayBePassed(top) { try checked(chmod(top, 0o711), "can't open \(top) for \(account.name)") }
-        try Folders.make(top + "/user", owner: 0, mode: 0o711, setting: variable)
+        try Directories.make(top + "/user", owner: 0, mode: 0o711, setting: variable)
         let own = "\(top)/user/\(account.userID)"
-        guard !Folders.exists(own) else { return }
+        guard !Directories.exists(own) else { return }
         // Under another name first, so that a launch beside this one finds none, or one that is the account's.
         let new = "\(own).\(getpid())"
         try checked(mkdir(new, 0o700), "can't make \(new)")
@@ -67,20 +67,20 @@ enum SystemLaunch {
         }
     }
 
-    private static func mayBePassed(_ folder: String) -> Bool {
+    private static func mayBePassed(_ directory: String) -> Bool {
         var status = stat()
-        return stat(folder, &status) == 0 && status.st_mode & 0o011 == 0o011
+        return stat(directory, &status) == 0 && status.st_mode & 0o011 == 0o011
     }
 }
 
 /// One question to the issuer, by a process without an event loop.
 enum IssuerConnection {
     /// For how long an issuer that is only just starting is asked again, in milliseconds.
-    private static let patienceMilliseconds = 5_000
+    private static let timeoutMilliseconds = 5_000
 
     /// Says which user may be which workload, for as long as this process lives.
     static func register(_ grant: IssuerGrant, _ paths: MeshPaths) throws(LaunchFailure) {
-        // A node that ends in the middle of it has a successor, which is asked anew.
+        // A node that ends in the middle of it has a successor, which is asked again.
         var answer = try exchange(grant, paths)
         if answer == nil { answer = try exchange(grant, paths) }
         guard let answer else {
@@ -112,8 +112,8 @@ enum IssuerConnection {
     private static func connect(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let path = paths.issuerSocket
         let socket = try checked(Socket.make(AF_UNIX, isBlocking: true) ?? -1, "can't make a socket")
-        Socket.setReceiveTimeout(milliseconds: patienceMilliseconds, on: socket)
-        for attempt in 1...patienceMilliseconds / 2 {
+        Socket.setReceiveTimeout(milliseconds: timeoutMilliseconds, on: socket)
+        for attempt in 1...timeoutMilliseconds / 2 {
             if Socket.connect(socket, to: path) == 0 { return socket }
             guard errno == ENOENT || errno == ECONNREFUSED else { break }
             usleep(2_000)

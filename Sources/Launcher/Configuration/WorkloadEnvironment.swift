@@ -53,9 +53,9 @@ package struct WorkloadEnvironment: Equatable, Sendable {
     private mutating func set(_ name: String, _ value: [UInt8]) {
         let start = Array("\(name)=".utf8)
         let variable = SystemText(start + value)
-        let place = variables.firstIndex { $0.bytes.starts(with: start) }
+        let index = variables.firstIndex { $0.bytes.starts(with: start) }
         variables.removeAll { $0.bytes.starts(with: start) }
-        variables.insert(variable, at: place ?? variables.count)
+        variables.insert(variable, at: index ?? variables.count)
     }
 
     private mutating func unset(_ name: String) {

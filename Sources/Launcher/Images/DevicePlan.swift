@@ -21,7 +21,7 @@ struct DevicePlan {
             }
             try add(node: .init(path, at: target))
             if !permissions.contains("w") || !permissions.contains("r") {
-                StandardStreams.complain(
+                StandardStreams.printError(
                     "\(device.spelling): the program has your own rights to it, since :\(permissions) can't be enforced"
                 )
             }
@@ -44,21 +44,22 @@ struct DevicePlan {
 
     /// The loader's cache of an image doesn't know the driver's libraries.
     func addLibraries(to variables: inout WorkloadEnvironment) {
-        guard !edits.libraryFolders.isEmpty else { return }
-        let folders = [variables.value("LD_LIBRARY_PATH") ?? []] + edits.libraryFolders.map { Array($0.utf8) }
-        let path = folders.filter { !$0.isEmpty }.joined(separator: [UInt8(ascii: ":")])
+        guard !edits.libraryDirectories.isEmpty else { return }
+        let directories =
+            [variables.value("LD_LIBRARY_PATH") ?? []] + edits.libraryDirectories.map { Array($0.utf8) }
+        let path = directories.filter { !$0.isEmpty }.joined(separator: [UInt8(ascii: ":")])
         variables.set(SystemText(Array("LD_LIBRARY_PATH=".utf8) + path))
     }
 
     private mutating func add(described names: [String], _ programs: Programs) throws(LaunchFailure) {
         var output: [UInt8] = []
-        _ = try Spawn.run([try programs.own("mesh"), DeviceEdits.verb] + names, output: &output)
+        _ = try Spawn.run([try programs.own("mesh"), DeviceEdits.subcommand] + names, output: &output)
         guard let edits = DeviceEdits(canonical: output) else {
             throw LaunchFailure("the CDI files can't be read", fix: "install all of mesh's programs together")
         }
         guard edits.failure.isEmpty else { throw LaunchFailure(edits.failure, fix: "") }
         self.edits = edits
-        for note in Set(edits.notes).sorted() { StandardStreams.complain(note) }
+        for note in Set(edits.notes).sorted() { StandardStreams.printError(note) }
         if geteuid() == 0 { groups += edits.groups }
         for node in edits.nodes { try add(node: node) }
         for mount in edits.readOnlyMounts + edits.writableMounts {
@@ -71,12 +72,12 @@ struct DevicePlan {
         }
     }
 
-    private mutating func add(node: DeviceEdits.Place) throws(LaunchFailure) {
+    private mutating func add(node: DeviceEdits.Mount) throws(LaunchFailure) {
         let (path, kind) = try DevicePlan.find(node.source)
-        guard kind == .folder || DevicePlan.group(ofDevice: path) != nil else {
+        guard kind == .directory || DevicePlan.group(ofDevice: path) != nil else {
             throw LaunchFailure("\(node.source) is no device", fix: "give a file to an image as a volume")
         }
-        guard kind == .folder || access(path, R_OK) == 0 || access(path, W_OK) == 0 else {
+        guard kind == .directory || access(path, R_OK) == 0 || access(path, W_OK) == 0 else {
             let group = DevicePlan.group(ofDevice: path).flatMap { $0 == 0 ? nil : getgrgid($0) }
             throw LaunchFailure(
                 "you may not open the device \(node.source)",
@@ -94,7 +95,7 @@ struct DevicePlan {
         volumes.append(MountedVolume(source: .host(path), target: target, isReadOnly: isReadOnly))
     }
 
-    /// Of a device, or of those in a folder such as /dev/dri or /dev/bus/usb.
+    /// Of a device, or of those in a directory such as /dev/dri or /dev/bus/usb.
     private mutating func noteGroups(of path: String, depth: Int = 0) {
         guard let group = DevicePlan.group(ofDevice: path) else {
             guard depth < 2 else { return }

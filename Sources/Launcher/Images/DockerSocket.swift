@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The launcher listens in the instance's folder, and the socket is laid into the image's files. At a connection it starts
+//   The launcher listens in the instance's directory, and the socket is laid into the image's files. At a connection it starts
 //   `mesh docker-api`, which accepts from then on. Once that has ended, idle or killed, the launcher watches again. So the
 //   socket lives as long as the program does, whatever becomes of the runner, and costs nothing while nobody asks.
 
@@ -16,25 +16,26 @@ struct DockerSocket {
     private let start: ChildProcess
     private var server: pid_t?
 
-    static func place(in folder: String) -> String { folder + "/api.sock" }
+    static func place(in directory: String) -> String { directory + "/api.sock" }
 
     /// Nil where no program has the socket.
     init?(_ plan: LaunchPlan) throws(LaunchFailure) {
         guard plan.configuration.hasDockerSocket else { return nil }
-        let path = DockerSocket.place(in: plan.instanceFolder)
+        let path = DockerSocket.place(in: plan.instanceDirectory)
         listener = try UnixAddress.listen(at: path, .stream)
-        // For every user of the image. The folder keeps the host's users out.
+        // For every user of the image. The directory keeps the host's users out.
         try checked(chmod(path, 0o666), "can't open \(path) to the image's users")
         var start = ChildProcess(
             [
-                try Programs.beside().own("mesh"), DockerName.serverVerb,
-                plan.configuration.workload.namespace, plan.instanceFolder,
+                try Programs.beside().own("mesh"), DockerName.serverSubcommand,
+                plan.configuration.workload.namespace, plan.instanceDirectory,
             ], descriptors: [.copy(listener, to: 0), .null(1), .null(2)])
         start.variables =
-            OwnEnvironment.folders(plan.paths) + OwnEnvironment.further + [
+            OwnEnvironment.directories(plan.paths) + OwnEnvironment.further + [
                 "PATH=/usr/local/bin:/usr/bin:/bin"
             ]
-        (start.group, start.unblocksSignals) = (.ownSession, true)
+        start.group = .ownSession
+        start.unblocksSignals = true
         self.start = start
     }
 

@@ -1,11 +1,11 @@
 // What a workload changes in its image's files, and the volumes that are its alone.
 //
 //   STATE/images/changes/run/INSTANCE            of a plain launch, with which it goes
-//                       /kept/NAMESPACE/NAME/N   of a kept workload: there at the next start of the same image and volumes
+//                       /kept/NAMESPACE/NAME/N   of a managed workload: there at the next start of the same image and volumes
 //
 //   upper, work     of the overlay
 //   volumes         those that the image itself asks for
-//   scratch         folders that its programs share on the disk; `scratch-base` says whose they are
+//   scratch         directories that its programs share on the disk; `scratch-base` says whose they are
 //   base            what `upper` lies over
 //   lock            held for as long as the launcher lives
 //   programs/NAME   the same of further programs that have images of their own
@@ -20,38 +20,39 @@ import SystemIO
 import Workloads
 
 struct ImageChanges {
-    let folder: String
+    let directory: String
     let isKept: Bool
     private let images: String
 
-    var upper: String { folder + "/upper" }
-    var work: String { folder + "/work" }
-    var scratch: String { folder + "/scratch" }
+    var upper: String { directory + "/upper" }
+    var work: String { directory + "/work" }
+    var scratch: String { directory + "/scratch" }
 
     /// As the overlay is told of them.
-    var inImages: String { String(folder.dropFirst(images.count + 1)) }
+    var inImages: String { String(directory.dropFirst(images.count + 1)) }
 
     func volume(at target: String) -> String {
-        MeshPaths.imageVolume(at: target, in: folder)
+        MeshPaths.imageVolume(at: target, in: directory)
     }
 
     /// For a plan that is only looked at.
     init(planned paths: MeshPaths) {
-        images = paths.imagesFolder
-        folder = paths.imageChangesFolder + "/none"
+        images = paths.imagesDirectory
+        directory = paths.imageChangesDirectory + "/none"
         isKept = false
     }
 
     /// Those of one launch, which `start` makes.
     init(of instance: InstanceID, in paths: MeshPaths) {
-        images = paths.imagesFolder
+        images = paths.imagesDirectory
         isKept = false
-        folder = "\(paths.imageChangesFolder)/run/\(instance.bytes.prefix(8).hex)"
+        directory = "\(paths.imageChangesDirectory)/run/\(instance.bytes.prefix(8).hex)"
     }
 
     /// Those of another program of the same launch, which go with the first's.
     init(of program: String, beside first: ImageChanges) {
-        self.init(folder: "\(first.folder)/programs/\(program)", isKept: first.isKept, images: first.images)
+        self.init(
+            directory: "\(first.directory)/programs/\(program)", isKept: first.isKept, images: first.images)
     }
 
     init(
@@ -59,7 +60,9 @@ struct ImageChanges {
     ) throws(LaunchFailure) {
         self.init(of: program, beside: first)
         try make()
-        guard try lock() else { throw LaunchFailure("\(folder) is another launch's", fix: "start it again") }
+        guard try lock() else {
+            throw LaunchFailure("\(directory) is another launch's", fix: "start it again")
+        }
         try begin(over: base)
     }
 
@@ -73,25 +76,27 @@ struct ImageChanges {
     /// Kept ones are there by now.
     func start() throws(LaunchFailure) {
         guard !isKept else { return }
-        // Until the folder is locked, nobody may look for dead ones.
-        try ImageChanges.makeFolders(images, ["changes", "run"])
+        // Until the directory is locked, nobody may look for dead ones.
+        try ImageChanges.makeDirectories(images, ["changes", "run"])
         let gate = open(images + "/changes/run", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if gate >= 0 { close(gate) } }
         flock(gate, LOCK_EX)
         try make()
-        guard try lock() else { throw LaunchFailure("\(folder) is another launch's", fix: "start it again") }
+        guard try lock() else {
+            throw LaunchFailure("\(directory) is another launch's", fix: "start it again")
+        }
         try begin(over: "")
     }
 
     /// Those that the workload had before, of the first instance that doesn't run.
     ///
-    /// - Parameter base: what they must lie over; else they begin anew.
+    /// - Parameter base: what they must lie over; else they begin again.
     init(keptOf workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
-        var number = Folders.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
+        var number = Directories.environment(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
         while true {
             self.init(
-                folder: "\(paths.keptChangesFolder(workload))/\(number)", isKept: true,
-                images: paths.imagesFolder)
+                directory: "\(paths.managedChangesDirectory(workload))/\(number)", isKept: true,
+                images: paths.imagesDirectory)
             try make()
             if try lock() { break }
             number += 1
@@ -99,25 +104,27 @@ struct ImageChanges {
         try begin(over: base)
     }
 
-    private init(folder: String, isKept: Bool, images: String) {
-        (self.folder, self.isKept, self.images) = (folder, isKept, images)
+    private init(directory: String, isKept: Bool, images: String) {
+        self.directory = directory
+        self.isKept = isKept
+        self.images = images
     }
 
     private func make() throws(LaunchFailure) {
-        try ImageChanges.makeFolders(images, inImages.split(separator: "/").map(String.init))
+        try ImageChanges.makeDirectories(images, inImages.split(separator: "/").map(String.init))
     }
 
     /// Each in the one before it.
-    private static func makeFolders(_ top: String, _ parts: [String]) throws(LaunchFailure) {
+    private static func makeDirectories(_ top: String, _ parts: [String]) throws(LaunchFailure) {
         var path = top
         for part in parts {
             path += "/\(part)"
-            try Folders.make(path, owner: geteuid(), setting: "MESH_STATE_DIR")
+            try Directories.make(path, owner: geteuid(), setting: "MESH_STATE_DIR")
         }
     }
 
     private func lock() throws(LaunchFailure) -> Bool {
-        let path = folder + "/lock"
+        let path = directory + "/lock"
         let file = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(path)")
         if flock(file, LOCK_EX | LOCK_NB) == 0 { return true }
         close(file)
@@ -125,17 +132,19 @@ struct ImageChanges {
     }
 
     private func begin(over base: String) throws(LaunchFailure) {
-        let known = FileBytes.text(folder + "/base")
+        let known = FileBytes.text(directory + "/base")
         if known != base {
             // Removed at the end: its files may be out of this process's reach.
-            for part in [upper, work] where Folders.exists(part) {
+            for part in [upper, work] where Directories.exists(part) {
                 let gone = "\(part).gone-\(getpid())"
                 try checked(rename(part, gone), "can't put \(part) aside")
             }
-            try record(base, in: folder + "/base")
+            try record(base, in: directory + "/base")
         }
-        for (part, mode): (String, mode_t) in [(upper, 0o755), (work, 0o700), (folder + "/volumes", 0o700)] {
-            guard !Folders.exists(part) else { continue }
+        for (part, mode): (String, mode_t) in [
+            (upper, 0o755), (work, 0o700), (directory + "/volumes", 0o700),
+        ] {
+            guard !Directories.exists(part) else { continue }
             try checked(mkdir(part, mode), "can't make the directory \(part)") { _ in "make room on that disk"
             }
             // Whatever the caller's umask is: the first becomes the program's root.
@@ -148,12 +157,12 @@ struct ImageChanges {
         try checked(FileBytes.replace(file, with: Array(base.utf8), isDurable: isKept))
     }
 
-    /// Puts the scratch folders of another version aside.
+    /// Puts the scratch directories of another version aside.
     ///
     /// - Parameter base: nil where this version has none.
     func renewScratch(over base: String?) throws(LaunchFailure) {
         guard base != FileBytes.text(scratch + "-base") else { return }
-        if Folders.exists(scratch) {
+        if Directories.exists(scratch) {
             try checked(rename(scratch, "\(scratch).gone-\(getpid())"), "can't put \(scratch) aside")
         }
         if let base {
@@ -169,10 +178,10 @@ struct ImageChanges {
     ///
     /// - Parameter namespace: user namespace A; nil before there was one.
     func finish(in namespace: Int32?) {
-        var over = isKept ? [] : [folder]
+        var over = isKept ? [] : [directory]
         if isKept {
-            let programs = FileBytes.names(in: folder + "/programs").map { "\(folder)/programs/\($0)" }
-            for place in [folder] + programs {
+            let programs = FileBytes.names(in: directory + "/programs").map { "\(directory)/programs/\($0)" }
+            for place in [directory] + programs {
                 over += FileBytes.names(in: place).filter { $0.includes(".gone-") }.map { "\(place)/\($0)" }
             }
         }

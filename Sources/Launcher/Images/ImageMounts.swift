@@ -4,9 +4,9 @@
 //
 //   init has a copy of the host's mounts. In this order:
 //   1. the image's files and the workload's changes are joined by an overlay, which stays aside for now;
-//   2. what is to lie in it of mesh's own folders is held by detached copies: names, kept volumes;
+//   2. what is to lie in it of mesh's own directories is held by detached copies: names, kept volumes;
 //   3. the host's tree is made what a program of the host's would see of it: a fresh /proc and /sys, masks;
-//   4. only then the volumes that are folders of the host's are copied, so that none shows what a mask hides;
+//   4. only then the volumes that are directories of the host's are copied, so that none shows what a mask hides;
 //   5. the overlay becomes the root, and the host's tree is gone;
 //   6. all that is held is attached, by paths that lead nowhere but into the image's own tree.
 //   The workload's mount namespace belongs to B, a lesser user namespace: there, all of this is locked.
@@ -58,7 +58,7 @@ struct ImageMounts {
             if let tree = volumes[volume.target] { try attach(tree) } else { try mountMemory(volume) }
         }
         for link in image.devices.edits.links { try makeLink(link) }
-        try makeFolder(image.program.folder)
+        try makeDirectory(image.program.directory)
         if image.isReadOnly { try makeReadOnly() }
     }
 
@@ -79,7 +79,9 @@ struct ImageMounts {
             || image.volumes.contains { if case .host = $0.source { true } else { false } }
         guard !showsHost else { return plan.masks }
         var none = plan.masks
-        (none.folders, none.files, none.binds) = ([], [], [])
+        none.directories = []
+        none.files = []
+        none.binds = []
         return none
     }
 
@@ -87,22 +89,24 @@ struct ImageMounts {
 
     /// - Returns: the overlay's root.
     private func mountFiles() throws(LaunchFailure) -> Int32 {
-        let place = plan.instanceFolder + "/" + InstanceFolder.rootName
+        let location = plan.instanceDirectory + "/" + InstanceDirectory.rootName
         // By short names, in which nothing has to be escaped.
-        try checked(chdir(plan.paths.imagesFolder), "can't enter \(plan.paths.imagesFolder)")
+        try checked(chdir(plan.paths.imagesDirectory), "can't enter \(plan.paths.imagesDirectory)")
         let changes = image.changes.inImages
         // What goes with the launch needn't reach the disk.
         let options =
             "lowerdir=trees/\(image.stored.treeName),upperdir=\(changes)/upper,workdir=\(changes)/work,userxattr"
             + (image.changes.isKept ? "" : ",volatile")
-        try checked(mount("mesh", place, "overlay", 0, options), "can't join the image's files and changes") {
+        try checked(
+            mount("mesh", location, "overlay", 0, options), "can't join the image's files and changes"
+        ) {
             code in
             code == EINVAL || code == ENODEV || code == EPERM
                 ? "that takes a kernel of 5.12 or later, and a state directory (MESH_STATE_DIR) that is itself on no overlay"
                 : ""
         }
         return try checked(
-            open(place, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open \(place)")
+            open(location, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open \(location)")
     }
 
     private func hold(
@@ -117,8 +121,8 @@ struct ImageMounts {
         var held: [Held] = []
         for (name, target) in [
             ("resolv.conf", "/etc/resolv.conf"), ("hosts", "/etc/hosts"),
-            (InstanceFolder.hostNameName, "/etc/hostname"),
-        ] { held.append(try hold("\(plan.instanceFolder)/\(name)", at: target)) }
+            (InstanceDirectory.hostNameName, "/etc/hostname"),
+        ] { held.append(try hold("\(plan.instanceDirectory)/\(name)", at: target)) }
         return held
     }
 
@@ -126,12 +130,12 @@ struct ImageMounts {
     private func holdKept(_ root: Int32) throws(LaunchFailure) -> [String: Held] {
         var held: [String: Held] = [:]
         for volume in image.volumes {
-            guard case .kept(let folder) = volume.source else { continue }
-            if volume.isScratch { try VolumeFilling.makeEmpty(folder) }
-            try VolumeFilling.fill(folder, from: root, at: volume.target)
-            let volumeHeld = try hold(folder, at: volume.target, isReadOnly: volume.isReadOnly)
+            guard case .kept(let directory) = volume.source else { continue }
+            if volume.isScratch { try VolumeFilling.makeEmpty(directory) }
+            try VolumeFilling.fill(directory, from: root, at: volume.target)
+            let volumeHeld = try hold(directory, at: volume.target, isReadOnly: volume.isReadOnly)
             // As in an image. One that root has restored, or filled by hand, may hold some.
-            try checked(mesh_forbid_devices(volumeHeld.tree), "can't keep devices out of \(folder)")
+            try checked(mesh_forbid_devices(volumeHeld.tree), "can't keep devices out of \(directory)")
             held[volume.target] = volumeHeld
         }
         return held
@@ -140,33 +144,33 @@ struct ImageMounts {
     // MARK: Inside
 
     private func attach(_ held: Held) throws(LaunchFailure) {
-        let isFolder = MountSetup.isFolder(held.tree)
+        let isDirectory = MountSetup.isDirectory(held.tree)
         var target = held.target
-        if isFolder { try makeFolder(target) } else { target = try MountSetup.place(for: target) }
+        if isDirectory { try makeDirectory(target) } else { target = try MountSetup.place(for: target) }
         try checked(mesh_move_mount(held.tree, target), "can't lay something over \(target) of the image") {
             code in
             code == ENOTDIR
-                ? "there is a \(isFolder ? "file, and the volume is a directory" : "directory, and the volume is a file")"
+                ? "there is a \(isDirectory ? "file, and the volume is a directory" : "directory, and the volume is a file")"
                 : ""
         }
         close(held.tree)
     }
 
     /// In place of an earlier link, which may lead to a former driver. Where a device or a library is mounted, that stays.
-    private func makeLink(_ link: DeviceEdits.Place) throws(LaunchFailure) {
-        let folder = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
+    private func makeLink(_ link: DeviceEdits.Mount) throws(LaunchFailure) {
+        let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
         // A volume's files are the host's own.
         guard !image.volumes.contains(where: { MaskPlan.holds($0.target, link.target) }) else { return }
-        try makeFolder(folder)
+        try makeDirectory(directory)
         unlink(link.target)
         try checked(symlink(link.source, link.target), "can't make the link \(link.target) in the image")
     }
 
-    private func makeFolder(_ path: String) throws(LaunchFailure) {
+    private func makeDirectory(_ path: String) throws(LaunchFailure) {
         var parent = ""
         for part in path.split(separator: "/") {
             parent += "/" + part
-            guard mkdir(parent, 0o755) < 0, errno != EEXIST, !Folders.exists(parent) else { continue }
+            guard mkdir(parent, 0o755) < 0, errno != EEXIST, !Directories.exists(parent) else { continue }
             throw LaunchFailure(
                 "can't make the directory \(parent) in the image: \(errorText(errno))", fix: "")
         }
@@ -186,7 +190,7 @@ struct ImageMounts {
         func mounted(_ result: Int32, _ what: String) throws(LaunchFailure) {
             try checked(result, "can't mount \(what) in the image")
         }
-        try makeFolder("/dev")
+        try makeDirectory("/dev")
         let flags = MountFlag.noSetUserID
         try mounted(mount("mesh", "/dev", "tmpfs", flags, "mode=755,size=16m"), "/dev")
         for device in devices {
@@ -196,7 +200,7 @@ struct ImageMounts {
             try checked(mesh_move_mount(device.tree, path), "can't lay the host's over \(path)")
             close(device.tree)
         }
-        for folder in ["pts", "shm", "mqueue"] { mkdir("/dev/" + folder, 0o755) }
+        for directory in ["pts", "shm", "mqueue"] { mkdir("/dev/" + directory, 0o755) }
         let still = flags | MountFlag.noExecution
         // Group 5 is that of terminals in every distribution; a namespace of one id hasn't got it.
         let terminals = "newinstance,ptmxmode=0666,mode=0620"
@@ -214,7 +218,7 @@ struct ImageMounts {
 
     private func mountMemory(_ volume: MountedVolume) throws(LaunchFailure) {
         guard case .memory(let size) = volume.source else { return }
-        try makeFolder(volume.target)
+        try makeDirectory(volume.target)
         try MountSetup.mountMemory(at: volume.target, bytes: size, isReadOnly: volume.isReadOnly)
     }
 

@@ -30,7 +30,7 @@ struct SharedMemory: Equatable {
     let bytes: UInt64
 
     /// Each once, with the most that is asked for.
-    static func all(_ configuration: WorkloadConfiguration, in folder: String) -> [SharedMemory] {
+    static func all(_ configuration: WorkloadConfiguration, in directory: String) -> [SharedMemory] {
         var sizes: [String: UInt64] = [:]
         for volume in configuration.images.flatMap(\.volumes) {
             guard case .memory(let bytes) = volume.source, !volume.sharing.isEmpty, !volume.isDockerSocket,
@@ -39,11 +39,11 @@ struct SharedMemory: Equatable {
             sizes[volume.sharing] = max(sizes[volume.sharing] ?? 0, bytes)
         }
         return sizes.sorted { $0.key < $1.key }.map {
-            SharedMemory(path: place($0.key, in: folder), bytes: $0.value)
+            SharedMemory(path: place($0.key, in: directory), bytes: $0.value)
         }
     }
 
-    static func place(_ name: String, in folder: String) -> String { "\(folder)/memory-\(name)" }
+    static func place(_ name: String, in directory: String) -> String { "\(directory)/memory-\(name)" }
 }
 
 struct ImagePartMaker {
@@ -59,7 +59,9 @@ struct ImagePartMaker {
             ImagePartMaker.run(part, plan, makers)
         }
         close(makers)
-        (self.part, channel, process) = (part, own, child)
+        self.part = part
+        channel = own
+        process = child
         guard case .packet(let packet) = Packet.receive(from: own), packet.bytes == [0] else {
             throw LaunchFailure("the files of \(part.name) can't be made", fix: "see mesh check")
         }

@@ -18,7 +18,7 @@ struct ImagePlan {
     /// Held for as long as the launcher lives, so that nobody removes the files under it.
     let lock: Int32
 
-    var hasKeptVolumes: Bool {
+    var hasManagedVolumes: Bool {
         volumes.contains { if case .kept = $0.source { true } else { false } }
     }
 
@@ -46,7 +46,7 @@ struct ImagePlan {
 /// Something that comes to lie in an image's files.
 struct MountedVolume: Equatable {
     enum Source: Equatable {
-        /// A folder that mesh keeps, and fills from the image when it is new.
+        /// A directory that mesh keeps, and fills from the image when it is new.
         case kept(String)
         /// A real path of the host's.
         case host(String)
@@ -57,13 +57,13 @@ struct MountedVolume: Equatable {
     let source: Source
     let target: String
     let isReadOnly: Bool
-    /// A kept folder that begins empty, and that any user may write.
+    /// A kept directory that begins empty, and that any user may write.
     var isScratch = false
 
     /// Where its files are for the launcher.
     var place: String? {
         switch source {
-        case .kept(let folder): folder
+        case .kept(let directory): directory
         case .host(let path): path
         case .memory: nil
         }

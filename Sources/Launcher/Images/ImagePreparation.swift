@@ -17,7 +17,7 @@ struct ImagePreparation {
     let keepsChanges: Bool
     /// Nothing is made, and nothing pulled.
     let isDry: Bool
-    /// Scratch folders of a former launch stay while this is the same; nil where there are none.
+    /// Scratch directories of a former launch stay while this is the same; nil where there are none.
     var scratchBase: String?
     /// Of several programs the one that this is for, and the changes of the first.
     var part: (name: String, first: ImageChanges)?
@@ -48,7 +48,7 @@ struct ImagePreparation {
         let user = try user(stored, tree)
         let program = ImageProgram(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
-            terminal: Folders.environment("TERM"))
+            terminal: Directories.environment("TERM"))
         // What was given stays as it was given, byte for byte.
         let command = program.words.dropLast(given.count).map { SystemText($0) } + given
         guard !program.words.isEmpty || !configuration.programs.isEmpty else {
@@ -79,7 +79,7 @@ struct ImagePreparation {
         do throws(ConfigurationError) { name = try ImageName(parsing: configuration.image.name) } catch {
             throw LaunchFailure(error)
         }
-        let ordered = Folders.environment(MeshPaths.orderedImageName).flatMap {
+        let ordered = Directories.environment(MeshPaths.orderedImageName).flatMap {
             ImageDigests(parsing: $0)[name]
         }
         if let ordered, let found = held(name, pinned: ordered) { return found }
@@ -92,7 +92,7 @@ struct ImagePreparation {
                 close(found.lock)
                 return other
             }
-            StandardStreams.complain(
+            StandardStreams.printError(
                 "no host gives \(name.familiar) (\(ordered)): this host's own one of that name runs instead")
             return found
         }
@@ -175,7 +175,7 @@ struct ImagePreparation {
     ) throws(LaunchFailure) -> ExecutableImage {
         let path = program.environment.first { $0.hasPrefix("PATH=") }.map { String($0.dropFirst(5)) } ?? ""
         let image = configuration.image.name
-        switch tree.search(word.description, path: path, folder: program.folder) {
+        switch tree.search(word.description, path: path, directory: program.directory) {
         case .found(let found): return found
         case .hidden: return ExecutableImage(path: word, file: nil, interpreter: nil)
         case .notExecutable(let path):
@@ -192,32 +192,32 @@ struct ImagePreparation {
 
     // MARK: Volumes
 
-    /// - Parameter changes: those of the first program, with the folders that all programs share.
+    /// - Parameter changes: those of the first program, with the directories that all programs share.
     private func declaredVolumes(beside changes: ImageChanges) throws(LaunchFailure) -> [MountedVolume] {
         var mounted: [MountedVolume] = []
         for volume in configuration.image.volumes {
             let source: MountedVolume.Source
             switch volume.source {
             case .memory where volume.isDockerSocket:
-                source = .kept(DockerSocket.place(in: paths.instanceFolder(instance)))
+                source = .kept(DockerSocket.place(in: paths.instanceDirectory(instance)))
             case .memory where volume.scratch != nil: source = .kept("\(changes.scratch)/\(volume.sharing)")
             case .memory(let size):
                 source =
                     volume.sharing.isEmpty
                     ? .memory(size)
-                    : .kept(SharedMemory.place(volume.sharing, in: paths.instanceFolder(instance)))
+                    : .kept(SharedMemory.place(volume.sharing, in: paths.instanceDirectory(instance)))
             case .path(let path): source = .host(try hostPath(path))
             case .named(let name):
-                let folder = paths.volumeFolder(name, of: configuration.workload.namespace)
+                let directory = paths.volumeDirectory(name, of: configuration.workload.namespace)
                 if !isDry {
-                    for parent in [paths.state + "/volumes", String(folder.dropLast(name.count + 1))] {
-                        try Folders.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
+                    for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
+                        try Directories.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
                         // Whoever made it: set-uid programs of images may lie there.
                         chmod(parent, 0o700)
                     }
                 }
-                // Where a link leads, mesh's own folders may lie: it shows no more than a folder of the host's would.
-                source = Folders.isLink(folder) ? .host(try hostPath(folder)) : .kept(folder)
+                // Where a link leads, mesh's own directories may lie: it shows no more than a directory of the host's would.
+                source = Directories.isLink(directory) ? .host(try hostPath(directory)) : .kept(directory)
             }
             mounted.append(
                 MountedVolume(
@@ -227,9 +227,9 @@ struct ImagePreparation {
         return mounted
     }
 
-    /// A folder that isn't there is made, as docker does.
+    /// A directory that isn't there is made, as docker does.
     private func hostPath(_ path: String) throws(LaunchFailure) -> String {
-        if !Folders.exists(path), !isDry {
+        if !Directories.exists(path), !isDry {
             var parent = path.hasPrefix("/") ? "" : "."
             for part in path.split(separator: "/") {
                 parent += "/" + part
@@ -238,7 +238,7 @@ struct ImagePreparation {
                     "the volume's directory \(path) isn't there, and can't be made: \(errorText(errno))",
                     fix: "make it, or name another")
             }
-            StandardStreams.complain("\(path), which is a volume, wasn't there, and is a new directory now")
+            StandardStreams.printError("\(path), which is a volume, wasn't there, and is a new directory now")
         }
         guard let real = realpath(path, nil) else {
             throw LaunchFailure("can't find \(path), which is a volume: \(errorText(errno))", fix: "make it")
@@ -249,7 +249,7 @@ struct ImagePreparation {
 }
 
 extension WorkloadConfiguration {
-    /// A hash of the programs and their settings, which make one version of a Pod; nil without scratch folders.
+    /// A hash of the programs and their settings, which make one version of a Pod; nil without scratch directories.
     func scratchBase(of instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }

@@ -15,7 +15,7 @@ struct ImageRights {
 
     /// Called by a process that is root there, and has every right.
     ///
-    /// - Parameter streams: those that the program gets. Pipes become its user's, as /dev/stdout is opened anew by some.
+    /// - Parameter streams: those that the program gets. Pipes become its user's, as /dev/stdout is opened again by some.
     func take(streams: [Int32]) throws(LaunchFailure) {
         try checked(mesh_bound_capabilities(capabilities), "can't give up capabilities")
         guard !isAlone else { return }

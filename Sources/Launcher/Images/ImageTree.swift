@@ -11,7 +11,7 @@ struct ImageTree {
     private let volumes: [(target: String, root: Int32)]
 
     /// - Parameters:
-    ///   - image: the folder of its files.
+    ///   - image: the directory of its files.
     ///   - changes: that of what was changed; it may be missing.
     init(image: String, changes: String, volumes: [MountedVolume]) throws(LaunchFailure) {
         lower = try checked(
@@ -31,7 +31,7 @@ struct ImageTree {
         let flags = O_RDONLY | O_NONBLOCK
         if let (target, root) = volumes.first(where: { MaskPlan.holds($0.target, path) && $0.root >= 0 }) {
             let rest = path.dropFirst(target.count)
-            // A file that lies there by itself is no folder to look in.
+            // A file that lies there by itself is no directory to look in.
             return rest.isEmpty
                 ? Glibc.open("/proc/self/fd/\(root)", flags | O_CLOEXEC)
                 : mesh_open_inside(root, String(rest), flags)
@@ -90,8 +90,8 @@ struct ImageTree {
     }
 
     /// What a word leads to, by the PATH of the image's environment.
-    func search(_ word: String, path: String, folder: String) -> Search {
-        let start = folder.hasSuffix("/") ? folder : folder + "/"
+    func search(_ word: String, path: String, directory: String) -> Search {
+        let start = directory.hasSuffix("/") ? directory : directory + "/"
         let candidates =
             word.contains("/")
             ? [word.hasPrefix("/") ? word : start + word]

@@ -8,14 +8,16 @@ enum InstanceHostName {
 
     /// `web` for the first instance, then `web-2`; `web-HOST` where each host runs one. A name in the config holds for all.
     static func of(_ configuration: WorkloadConfiguration) -> String {
-        let (name, given) = (configuration.workload.name, configuration.image.hostName)
+        let name = configuration.workload.name
+        let given = configuration.image.hostName
         // A Pod of several containers spells its own name out.
         guard given.isEmpty || given == name && !configuration.programs.isEmpty else { return given }
-        let number = Folders.environment(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
+        let number = Directories.environment(MeshPaths.instanceNumberName).flatMap { UInt32($0) } ?? 0
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : Folders.environment(MeshPaths.instanceHostName) ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
+            : Directories.environment(MeshPaths.instanceHostName)
+                ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }
         let stem = name.prefix(bytesMaximum - mark.count - 2)
         // In /etc/hosts it would hide a callee of that name.

@@ -10,7 +10,7 @@ import SystemIO
 enum VolumeFilling {
     /// A draft is locked for as long as a launch fills it.
     private static let draftPrefix = ".filling-"
-    /// The nanoseconds of a blank volume's time of modification. A program's first file ends the mark for good.
+    /// The nanoseconds of a blank volume's time of modification. A program's first file ends the mark permanently.
     private static let blankMark = 1
 
     /// Does nothing where the volume is there, unless it is blank. Of launches that fill it at the same time, the first one counts.
@@ -18,16 +18,16 @@ enum VolumeFilling {
     /// - Parameters:
     ///   - root: the image's files.
     ///   - target: the volume's place there.
-    static func fill(_ folder: String, from root: Int32, at target: String) throws(LaunchFailure) {
-        let end = folder.lastIndex(of: "/") ?? folder.startIndex
-        let parent = String(folder[..<end])
+    static func fill(_ directory: String, from root: Int32, at target: String) throws(LaunchFailure) {
+        let end = directory.lastIndex(of: "/") ?? directory.startIndex
+        let parent = String(directory[..<end])
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
         // A draft has this name while its files move into the blank volume, so that other launches wait for it.
-        let moving = "\(parent)/\(draftPrefix)\(folder[end...].dropFirst()).moving"
-        if Folders.exists(folder), place < 0 || !isBlank(folder) { return wait(for: moving) }
+        let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
+        if Directories.exists(directory), place < 0 || !isBlank(directory) { return wait(for: moving) }
         removeAbandonedDrafts(in: parent)
-        let (draft, lock) = try makeDraft(in: parent, for: folder)
+        let (draft, lock) = try makeDraft(in: parent, for: directory)
         defer { close(lock) }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
         if isAsNew(draft) {
@@ -35,18 +35,18 @@ enum VolumeFilling {
             futimens(lock, [now, now])
         }
         // Another workload may have mounted the volume meanwhile, though it is still empty.
-        guard mesh_rename_new(draft, folder) < 0 else {
-            Durable.syncName(folder)
+        guard mesh_rename_new(draft, directory) < 0 else {
+            Durable.syncName(directory)
             return
         }
         let code = errno
         defer { _ = try? removeTree(draft) }
         guard code == EEXIST || code == ENOTEMPTY else {
-            throw LaunchFailure("can't make the volume \(folder): \(errorText(code))", fix: "")
+            throw LaunchFailure("can't make the volume \(directory): \(errorText(code))", fix: "")
         }
         guard !isAsNew(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
         defer { _ = try? removeTree(moving) }
-        if isBlank(folder) { try move(moving, into: folder) }
+        if isBlank(directory) { try move(moving, into: directory) }
     }
 
     // MARK: Blank volumes
@@ -59,39 +59,40 @@ enum VolumeFilling {
     }
 
     /// Whether it is empty, and has the owner and mode of a new directory.
-    private static func isAsNew(_ folder: String) -> Bool {
+    private static func isAsNew(_ directory: String) -> Bool {
         var status = stat()
-        return lstat(folder, &status) == 0 && status.st_mode == S_IFDIR | 0o755 && status.st_uid == geteuid()
-            && status.st_gid == getegid() && FileBytes.names(in: folder).isEmpty
+        return lstat(directory, &status) == 0 && status.st_mode == S_IFDIR | 0o755
+            && status.st_uid == geteuid()
+            && status.st_gid == getegid() && FileBytes.names(in: directory).isEmpty
     }
 
-    private static func isBlank(_ folder: String) -> Bool {
+    private static func isBlank(_ directory: String) -> Bool {
         var status = stat()
-        return lstat(folder, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isAsNew(folder)
+        return lstat(directory, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isAsNew(directory)
     }
 
     /// The directory itself stays, since other programs may have mounted it.
-    private static func move(_ draft: String, into folder: String) throws(LaunchFailure) {
+    private static func move(_ draft: String, into directory: String) throws(LaunchFailure) {
         var status = stat()
-        let what = "can't fill the volume \(folder)"
+        let what = "can't fill the volume \(directory)"
         try checked(lstat(draft, &status), what)
-        try checked(chown(folder, status.st_uid, status.st_gid), what)
-        try checked(chmod(folder, status.st_mode & 0o7777), what)
+        try checked(chown(directory, status.st_uid, status.st_gid), what)
+        try checked(chmod(directory, status.st_mode & 0o7777), what)
         for name in FileBytes.names(in: draft)
-        where mesh_rename_new("\(draft)/\(name)", "\(folder)/\(name)") < 0 && errno != EEXIST {
+        where mesh_rename_new("\(draft)/\(name)", "\(directory)/\(name)") < 0 && errno != EEXIST {
             throw LaunchFailure("\(what): \(errorText(errno))", fix: "make room on that disk")
         }
-        Durable.syncName(folder + "/.")
+        Durable.syncName(directory + "/.")
     }
 
     // MARK: New volumes
 
-    /// A folder for any user, where there is none. Several programs may make it at the same time.
-    static func makeEmpty(_ folder: String) throws(LaunchFailure) {
+    /// A directory for any user, where there is none. Several programs may make it at the same time.
+    static func makeEmpty(_ directory: String) throws(LaunchFailure) {
         let former = umask(0)
         defer { umask(former) }
-        let parent = String(folder[..<(folder.lastIndex(of: "/") ?? folder.startIndex)])
-        for (path, mode): (String, mode_t) in [(parent, 0o700), (folder, 0o777)]
+        let parent = String(directory[..<(directory.lastIndex(of: "/") ?? directory.startIndex)])
+        for (path, mode): (String, mode_t) in [(parent, 0o700), (directory, 0o777)]
         where mkdir(path, mode) < 0 && errno != EEXIST {
             throw LaunchFailure(
                 "can't make the directory \(path): \(errorText(errno))", fix: "make room on that disk")
@@ -99,19 +100,19 @@ enum VolumeFilling {
     }
 
     private static func makeDraft(
-        in parent: String, for folder: String
+        in parent: String, for directory: String
     ) throws(LaunchFailure) -> (path: String, lock: Int32) {
         while true {
             let draft = "\(parent)/\(draftPrefix)\(UInt64.random(in: 0...(.max)))"
-            try checked(mkdir(draft, 0o755), "can't make the volume \(folder)") { _ in
+            try checked(mkdir(draft, 0o755), "can't make the volume \(directory)") { _ in
                 "make room on that disk"
             }
             // Until it is locked, another launch may remove it as abandoned.
             let lock = open(draft, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             if lock < 0, errno == ENOENT { continue }
-            try checked(lock, "can't make the volume \(folder)")
+            try checked(lock, "can't make the volume \(directory)")
             flock(lock, LOCK_EX)
-            if Folders.exists(draft) { return (draft, lock) }
+            if Directories.exists(draft) { return (draft, lock) }
             close(lock)
         }
     }
@@ -125,24 +126,24 @@ enum VolumeFilling {
         }
     }
 
-    private static func copy(_ source: String, to folder: String) throws(LaunchFailure) {
+    private static func copy(_ source: String, to directory: String) throws(LaunchFailure) {
         guard case .found(let program) = Programs.search(SystemText("cp"), path: Array("/usr/bin:/bin".utf8))
         else {
             throw LaunchFailure("can't fill a volume without cp", fix: "install coreutils")
         }
         var output: [UInt8] = []
-        let words = [program.description, "-a", "--reflink=auto", "--", source + "/.", folder]
+        let words = [program.description, "-a", "--reflink=auto", "--", source + "/.", directory]
         let status = WaitStatus(raw: try Spawn.run(words, output: &output))
         guard status == .exited(code: 0) else {
-            _ = try? removeTree(folder)
+            _ = try? removeTree(directory)
             throw LaunchFailure(
                 "can't fill a volume with what the image has there: cp ended with \(status.text)",
                 fix: "check whether the disk of the state directory has room")
         }
-        guard FileBytes.names(in: folder).isEmpty || Durable.syncDisk(of: folder) else {
-            defer { _ = try? removeTree(folder) }
+        guard FileBytes.names(in: directory).isEmpty || Durable.syncDisk(of: directory) else {
+            defer { _ = try? removeTree(directory) }
             throw LaunchFailure(
-                "can't fill a volume: \(errorText(errno))", fix: "check the disk of \(folder)")
+                "can't fill a volume: \(errorText(errno))", fix: "check the disk of \(directory)")
         }
     }
 }

@@ -31,7 +31,9 @@ struct ControlGroupLayout: Equatable {
         for line in mounts.split(separator: "\n") {
             let halves = line.split(separator: " ")
             guard let end = halves.firstIndex(of: "-"), end > 4, halves.count > end + 3 else { continue }
-            let (root, place, kind) = (halves[3], halves[4], halves[end + 1])
+            let root = halves[3]
+            let place = halves[4]
+            let kind = halves[end + 1]
             func own(_ path: Substring) -> String? { ControlGroupLayout.path(path, from: root, at: place) }
             if kind == "cgroup2", unified == nil, let own = paths[""].flatMap(own) {
                 unified = (String(place), own)

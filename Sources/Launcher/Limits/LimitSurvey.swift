@@ -4,14 +4,14 @@
 import Glibc
 
 enum LimitSurvey {
-    static let verb = "--limits"
+    static let subcommand = "--limits"
 
     static func run() -> Never {
-        let places = LimitPlaces()
+        let places = LimitTargets()
         var text = ""
         for controller in Controller.allCases {
             text += "\(controller)"
-            if case .nowhere(let why, let fix) = places.place(of: controller) { text += "\t\(why)\t\(fix)" }
+            if case .nowhere(let why, let fix) = places.target(of: controller) { text += "\t\(why)\t\(fix)" }
             text += "\n"
         }
         StandardStreams.write(Array(text.utf8), to: 1)

@@ -16,7 +16,7 @@ final class LimitedGroup {
     let limits: ResourceLimits
     /// Lists of processes, open for writing.
     private(set) var entries: [Int32] = []
-    private var folders: [String] = []
+    private var directories: [String] = []
     /// Where the kernel counts the processes that it has ended for their memory.
     private var counter = ""
     private var counted: UInt64 = 0
@@ -27,17 +27,17 @@ final class LimitedGroup {
         let group = LimitedGroup(configuration.limits)
         let name = "mesh-\(getpid())-\(MonotonicTime.current().nanoseconds % 1_000_000_007)"
         let controllers = Controller.allCases.filter { configuration.limits[$0] > 0 }
-        var places = LimitPlaces()
-        if let socket = controllers.compactMap({ places.place(of: $0).manager }).first {
+        var targets = LimitTargets()
+        if let socket = controllers.compactMap({ targets.target(of: $0).manager }).first {
             do throws(LaunchFailure) {
                 try ScopeRequest(name: name + ".scope", process: getpid()).send(to: socket)
-                places = LimitPlaces(isGiven: true)
-            } catch { StandardStreams.complain("there are no limits: \(error)") }
+                targets = LimitTargets(isGiven: true)
+            } catch { StandardStreams.printError("there are no limits: \(error)") }
         }
         // All of them first: a group that is divided is no longer this process's own.
-        for (controller, place) in controllers.map({ ($0, places.place(of: $0)) }) {
-            do throws(LaunchFailure) { try group.limit(controller, at: place, name) } catch {
-                StandardStreams.complain("\(controller) isn't limited: \(error)")
+        for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
+            do throws(LaunchFailure) { try group.limit(controller, at: target, name) } catch {
+                StandardStreams.printError("\(controller) isn't limited: \(error)")
             }
         }
         return group
@@ -48,67 +48,68 @@ final class LimitedGroup {
     // MARK: Making
 
     private func limit(
-        _ controller: Controller, at place: LimitPlace, _ name: String
+        _ controller: Controller, at target: LimitTarget, _ name: String
     ) throws(LaunchFailure) {
-        var folder = ""
-        switch place {
-        case .below(let own): folder = own + "/" + name
+        var directory = ""
+        switch target {
+        case .below(let own): directory = own + "/" + name
         case .own(let own):
-            folder = own + "/workload"
+            directory = own + "/workload"
             // Mesh's own processes go aside, since limits begin below a group without any.
             let aside = own + "/mesh"
             if mkdir(aside, 0o755) == 0 { try LimitedGroup.set(aside + "/cgroup.procs", to: "0") }
             try LimitedGroup.set(own + "/cgroup.subtree_control", to: "+" + controller.rawValue)
         case .top(let top):
-            folder = top + "/" + name
+            directory = top + "/" + name
             try LimitedGroup.set(top + "/cgroup.subtree_control", to: "+" + controller.rawValue)
         case .scope: throw LaunchFailure("systemd has given no group", fix: "")
         case .nowhere(let why, let fix): throw LaunchFailure(why, fix: fix)
         }
-        if !folders.contains(folder) {
-            LimitedGroup.sweep(beside: folder)
-            try checked(mkdir(folder, 0o755), "can't make the control group \(folder)")
-            folders.append(folder)
+        if !directories.contains(directory) {
+            LimitedGroup.sweep(beside: directory)
+            try checked(mkdir(directory, 0o755), "can't make the control group \(directory)")
+            directories.append(directory)
             entries.append(
                 try checked(
-                    open(folder + "/cgroup.procs", O_WRONLY | O_CLOEXEC),
-                    "can't open the control group \(folder)"))
+                    open(directory + "/cgroup.procs", O_WRONLY | O_CLOEXEC),
+                    "can't open the control group \(directory)"))
         }
-        if case .below = place {
-            try setOlder(controller, in: folder)
+        if case .below = target {
+            try setOlder(controller, in: directory)
         } else {
-            try setUnified(controller, in: folder)
+            try setUnified(controller, in: directory)
         }
     }
 
-    private func setUnified(_ controller: Controller, in folder: String) throws(LaunchFailure) {
+    private func setUnified(_ controller: Controller, in directory: String) throws(LaunchFailure) {
         switch controller {
         case .memory:
-            try LimitedGroup.set(folder + "/memory.max", to: "\(limits.memory)")
+            try LimitedGroup.set(directory + "/memory.max", to: "\(limits.memory)")
             // As much again, as docker has it; a kernel may have no swap to limit.
-            _ = FileBytes.set(folder + "/memory.swap.max", to: "\(limits.memory)")
-            counter = folder + "/memory.events"
-        case .processors: try LimitedGroup.set(folder + "/cpu.max", to: "\(limits.processors * 100) 100000")
-        case .processes: try setProcesses(in: folder)
+            _ = FileBytes.set(directory + "/memory.swap.max", to: "\(limits.memory)")
+            counter = directory + "/memory.events"
+        case .processors:
+            try LimitedGroup.set(directory + "/cpu.max", to: "\(limits.processors * 100) 100000")
+        case .processes: try setProcesses(in: directory)
         }
     }
 
-    private func setOlder(_ controller: Controller, in folder: String) throws(LaunchFailure) {
+    private func setOlder(_ controller: Controller, in directory: String) throws(LaunchFailure) {
         switch controller {
         case .memory:
-            try LimitedGroup.set(folder + "/memory.limit_in_bytes", to: "\(limits.memory)")
-            _ = FileBytes.set(folder + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
-            counter = folder + "/memory.oom_control"
+            try LimitedGroup.set(directory + "/memory.limit_in_bytes", to: "\(limits.memory)")
+            _ = FileBytes.set(directory + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
+            counter = directory + "/memory.oom_control"
         case .processors:
-            try LimitedGroup.set(folder + "/cpu.cfs_period_us", to: "100000")
-            try LimitedGroup.set(folder + "/cpu.cfs_quota_us", to: "\(limits.processors * 100)")
-        case .processes: try setProcesses(in: folder)
+            try LimitedGroup.set(directory + "/cpu.cfs_period_us", to: "100000")
+            try LimitedGroup.set(directory + "/cpu.cfs_quota_us", to: "\(limits.processors * 100)")
+        case .processes: try setProcesses(in: directory)
         }
     }
 
     /// One more, since the workload's first process is mesh's.
-    private func setProcesses(in folder: String) throws(LaunchFailure) {
-        try LimitedGroup.set(folder + "/pids.max", to: "\(limits.processes + 1)")
+    private func setProcesses(in directory: String) throws(LaunchFailure) {
+        try LimitedGroup.set(directory + "/pids.max", to: "\(limits.processes + 1)")
     }
 
     private static func set(_ file: String, to value: String) throws(LaunchFailure) {
@@ -118,8 +119,8 @@ final class LimitedGroup {
     }
 
     /// Those that launchers left that were killed. One that has processes can't be removed, and a new one is spared.
-    private static func sweep(beside folder: String) {
-        let parent = folder[..<(folder.lastIndex(of: "/") ?? folder.endIndex)]
+    private static func sweep(beside directory: String) {
+        let parent = directory[..<(directory.lastIndex(of: "/") ?? directory.endIndex)]
         for name in FileBytes.names(in: String(parent)) where name.hasPrefix("mesh-") {
             var status = stat()
             guard stat("\(parent)/\(name)", &status) == 0, status.st_ctim.tv_sec < time(nil) - 60 else {
@@ -134,12 +135,12 @@ final class LimitedGroup {
     /// For the workload's first process, before anything of it counts.
     func enter() {
         for entry in entries where write(entry, "0", 1) < 0 {
-            StandardStreams.complain("limits don't act: \(errorText(errno)) at its control group")
+            StandardStreams.printError("limits don't act: \(errorText(errno)) at its control group")
         }
     }
 
     /// What the kernel has ended a process for since this was last asked; nil where it hasn't.
-    func news() -> String? {
+    func newKillReason() -> String? {
         let line = (FileBytes.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
         guard let count = line.flatMap({ UInt64($0.dropFirst(9)) }), count > counted else { return nil }
         counted = count
@@ -147,7 +148,7 @@ final class LimitedGroup {
     }
 
     /// Once no process of the workload is left.
-    func remove() { for folder in folders { rmdir(folder) } }
+    func remove() { for directory in directories { rmdir(directory) } }
 }
 
 extension ResourceLimits {

@@ -119,7 +119,7 @@ struct BusWriter {
     }
 }
 
-/// What comes back: a line of greeting, and messages.
+/// What comes back: an opening line, and messages.
 struct BusReader {
     let socket: Int32
 

@@ -2,7 +2,7 @@
 //
 // Every masked place is a way around the network, or to the keys: sockets of mesh itself, of the session
 // and system buses, of name services, container engines and terminal multiplexers. An empty tmpfs lies
-// over a folder, /dev/null over a single socket. Since the mounts are made in user namespace A, before
+// over a directory, /dev/null over a single socket. Since the mounts are made in user namespace A, before
 // B is entered, they are locked in B: root inside can't undo them.
 
 package struct MaskPlan: Equatable, Sendable {
@@ -19,10 +19,10 @@ package struct MaskPlan: Equatable, Sendable {
         }
     }
 
-    package enum Kind: Equatable, Sendable { case folder, file }
+    package enum Kind: Equatable, Sendable { case directory, file }
 
     /// Real paths, none inside another.
-    package var folders: [String]
+    package var directories: [String]
     package var files: [String]
     package var binds: [Bind]
     var agents: [SessionAgent] = []
@@ -36,19 +36,19 @@ package struct MaskPlan: Equatable, Sendable {
         candidates: [String], configurationFile: String?, sockets: [String],
         look: (String) -> (path: String, kind: Kind)?
     ) throws(LaunchFailure) {
-        var folders: Set<String> = []
+        var directories: Set<String> = []
         var files: Set<String> = []
         for candidate in candidates {
             guard let (path, kind) = look(candidate), path != "/" else { continue }
             switch kind {
-            case .folder: folders.insert(path)
+            case .directory: directories.insert(path)
             case .file: files.insert(path)
             }
         }
-        self.folders = folders.filter { path in
-            !folders.contains { $0 != path && MaskPlan.holds($0, path) }
+        self.directories = directories.filter { path in
+            !directories.contains { $0 != path && MaskPlan.holds($0, path) }
         }.sorted()
-        let kept = self.folders
+        let kept = self.directories
         self.files = files.filter { path in !kept.contains { MaskPlan.holds($0, path) } }.sorted()
         binds = []
         if let configurationFile, let (path, _) = look(configurationFile), !hides(path) {
@@ -70,21 +70,21 @@ package struct MaskPlan: Equatable, Sendable {
 
     /// Whether a mask lies over this real path.
     package func hides(_ path: String) -> Bool {
-        files.contains(path) || folders.contains { MaskPlan.holds($0, path) }
+        files.contains(path) || directories.contains { MaskPlan.holds($0, path) }
     }
 
-    static func holds(_ folder: String, _ path: String) -> Bool {
-        path == folder || path.hasPrefix(folder + "/")
+    static func holds(_ directory: String, _ path: String) -> Bool {
+        path == directory || path.hasPrefix(directory + "/")
     }
 
     /// The places of the design's "Masks" on any host.
     ///
     /// - Parameters:
-    ///   - own: mesh's folders.
-    ///   - sessionFolder: $XDG_RUNTIME_DIR, where it is set.
-    ///   - multiplexers: the folders that tmux keeps its sockets in.
+    ///   - own: mesh's directories.
+    ///   - sessionDirectory: $XDG_RUNTIME_DIR, where it is set.
+    ///   - multiplexers: the directories that tmux keeps its sockets in.
     package static func candidates(
-        own: [String], sessionFolder: String?, userID: UInt32, multiplexers: [String]
+        own: [String], sessionDirectory: String?, userID: UInt32, multiplexers: [String]
     ) -> [String] {
         let services = [
             "mesh", "dbus", "nscd", "systemd", "screen", "docker", "containerd", "podman", "crio",
@@ -92,7 +92,7 @@ package struct MaskPlan: Equatable, Sendable {
         ]
         // Root could reach every user's session, another user only its own.
         let sessions = userID == 0 ? "/run/user" : "/run/user/\(userID)"
-        return own + [sessions] + (sessionFolder.map { [$0] } ?? []) + multiplexers
+        return own + [sessions] + (sessionDirectory.map { [$0] } ?? []) + multiplexers
             + services.flatMap { ["/run/\($0)", "/var/run/\($0)"] }
             + ["/var/lib/mesh", "/etc/mesh", "/var/cache/mesh"]
     }

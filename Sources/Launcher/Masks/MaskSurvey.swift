@@ -12,13 +12,13 @@ extension MaskPlan {
         var plan = try MaskPlan(
             candidates: candidates(
                 own: [paths.runtime, paths.state, paths.config, paths.cache],
-                sessionFolder: Folders.environment("XDG_RUNTIME_DIR"), userID: account.userID,
+                sessionDirectory: Directories.environment("XDG_RUNTIME_DIR"), userID: account.userID,
                 multiplexers: multiplexers(account)),
             configurationFile: configurationFile, sockets: configuration.sockets + systemLog(), look: look)
         // By which this host gives its images to others, and can't change them.
         if IdentityPattern.meshOwn.matches(configuration.workload),
             configuration.workload.name.hasPrefix("images-"),
-            let (path, _) = look(paths.imageBlobsFolder + "/sha256")
+            let (path, _) = look(paths.imageBlobsDirectory + "/sha256")
         {
             plan.binds.append(Bind(path, at: path, isReadOnly: true))
         }
@@ -28,12 +28,12 @@ extension MaskPlan {
 
     /// Where systemd's /dev/log leads. Whoever logs by syslog(3) isn't told that nobody hears it.
     private static func systemLog() -> [String] {
-        ["/run/systemd/journal/dev-log"].filter(Folders.exists)
+        ["/run/systemd/journal/dev-log"].filter(Directories.exists)
     }
 
-    /// The folders of tmux: one's own alone can be entered, but root can enter all.
+    /// The directories of tmux: one's own alone can be entered, but root can enter all.
     private static func multiplexers(_ account: Account) -> [String] {
-        let parent = Folders.environment("TMUX_TMPDIR") ?? "/tmp"
+        let parent = Directories.environment("TMUX_TMPDIR") ?? "/tmp"
         let names =
             account.userID == 0
             ? FileBytes.names(in: parent).filter { $0.hasPrefix("tmux-") } : ["tmux-\(account.userID)"]
@@ -45,6 +45,6 @@ extension MaskPlan {
         defer { free(real) }
         var status = stat()
         guard stat(real, &status) == 0 else { return nil }
-        return (String(cString: real), status.st_mode & S_IFMT == S_IFDIR ? .folder : .file)
+        return (String(cString: real), status.st_mode & S_IFMT == S_IFDIR ? .directory : .file)
     }
 }

@@ -42,7 +42,7 @@ struct MountSetup {
         }
         try mountProcesses()
         let hasOwnDevices = MountSetup.mountDevices()
-        for folder in masks.folders { try MountSetup.mask(folder) }
+        for directory in masks.directories { try MountSetup.mask(directory) }
         for file in masks.files {
             try MountSetup.mounted(mount("/dev/null", file, nil, MountFlag.bind, nil), file)
         }
@@ -61,8 +61,8 @@ struct MountSetup {
             "in a container, let its own /proc be whole (docker: --security-opt systempaths=unconfined, "
                 + "podman: --security-opt unmask=ALL)"
         }
-        ProcessNumbers.begin(launcher: launcher)
-        for part in MountSetup.readOnlyParts where Folders.exists("/proc/" + part) {
+        ProcessIDs.begin(launcher: launcher)
+        for part in MountSetup.readOnlyParts where Directories.exists("/proc/" + part) {
             let path = "/proc/" + part
             try MountSetup.mounted(mount(path, path, nil, MountFlag.bind, nil), path)
             try MountSetup.makeReadOnly(path)
@@ -84,22 +84,22 @@ struct MountSetup {
 
     // MARK: Masks
 
-    private static func mask(_ folder: String) throws(LaunchFailure) {
+    private static func mask(_ directory: String) throws(LaunchFailure) {
         var status = stat()
-        let mode = stat(folder, &status) == 0 ? status.st_mode & 0o7777 : 0o700
+        let mode = stat(directory, &status) == 0 ? status.st_mode & 0o7777 : 0o700
         let options = "mode=\(String(mode, radix: 8)),size=16m"
         let flags = MountFlag.noSetUserID | MountFlag.noDevices
-        try mounted(mount("mesh", folder, "tmpfs", flags, options), folder)
+        try mounted(mount("mesh", directory, "tmpfs", flags, options), directory)
     }
 
     private static func attach(_ tree: Int32, _ bind: MaskPlan.Bind) throws(LaunchFailure) {
-        let target = try place(for: bind.target, isFolder: isFolder(tree))
+        let target = try place(for: bind.target, isDirectory: isDirectory(tree))
         try checked(mesh_move_mount(tree, target), "can't lay \(bind.source) over \(target)")
         if bind.isReadOnly { try makeReadOnly(target) }
     }
 
     /// Of a copy of mounts, by its descriptor.
-    static func isFolder(_ tree: Int32) -> Bool {
+    static func isDirectory(_ tree: Int32) -> Bool {
         var status = stat()
         return fstat(tree, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
@@ -114,7 +114,7 @@ struct MountSetup {
     }
 
     /// Follows a symbolic link to its end, and makes again what a mask hides of it.
-    static func place(for path: String, isFolder: Bool = false) throws(LaunchFailure) -> String {
+    static func place(for path: String, isDirectory: Bool = false) throws(LaunchFailure) -> String {
         var path = path
         for _ in 0..<16 {
             var target = [CChar](repeating: 0, count: Int(PATH_MAX))
@@ -123,13 +123,13 @@ struct MountSetup {
             let link = String(decoding: target[..<count].map { UInt8(bitPattern: $0) }, as: UTF8.self)
             path = link.hasPrefix("/") ? link : path[..<path.lastIndex(of: "/")!] + "/" + link
         }
-        guard !Folders.exists(path) else { return path }
+        guard !Directories.exists(path) else { return path }
         var parent = ""
         for part in path.split(separator: "/").dropLast() {
             parent += "/" + part
             mkdir(parent, 0o755)
         }
-        if isFolder, mkdir(path, 0o755) == 0 { return path }
+        if isDirectory, mkdir(path, 0o755) == 0 { return path }
         let file = try checked(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644), "can't make \(path)") { _ in
             "make it on the host: touch \(path)"
         }
@@ -163,9 +163,9 @@ enum MountFlag {
 
     /// What a remount must say again, from the flags of statvfs(3): the first four are the same bits.
     static func kept(of status: UInt) -> UInt {
-        let (noAccessTimes, noFolderAccessTimes, relativeTimes): (UInt, UInt, UInt) = (1024, 2048, 4096)
+        let (noAccessTimes, noDirectoryAccessTimes, relativeTimes): (UInt, UInt, UInt) = (1024, 2048, 4096)
         return status
-            & (readOnly | noSetUserID | noDevices | noExecution | noAccessTimes | noFolderAccessTimes)
+            & (readOnly | noSetUserID | noDevices | noExecution | noAccessTimes | noDirectoryAccessTimes)
             | (status & relativeTimes == 0 ? 0 : 1 << 21)
     }
 }

@@ -14,7 +14,7 @@ package struct SessionAgent: Equatable, Sendable {
     let name: String
     /// A real path under a mask.
     let socket: String
-    /// The masked folder above it.
+    /// The masked directory above it.
     let mask: String
     var isAdmitted = false
 }
@@ -25,21 +25,21 @@ extension MaskPlan {
             return
         }
         let isCommand = !configuration.isNamed && configuration.publish.isEmpty
-        // A keyring in another place than ~/.gnupg has a folder `d.HASH`.
+        // A keyring in another place than ~/.gnupg has a directory `d.HASH`.
         let gnupg = "/run/user/\(account.userID)/gnupg"
         let keyrings =
             [gnupg] + FileBytes.names(in: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
         let candidates =
-            (Folders.environment("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
+            (Directories.environment("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
             + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }
         for (name, candidate) in candidates {
             var status = stat()
             guard let (path, _) = MaskPlan.look(candidate), stat(path, &status) == 0,
                 status.st_mode & S_IFMT == S_IFSOCK, status.st_uid == account.userID,
-                let mask = folders.first(where: { MaskPlan.holds($0, path) })
+                let mask = directories.first(where: { MaskPlan.holds($0, path) })
             else { continue }
             let given = binds.first { MaskPlan.holds($0.target, path) }
-            // A folder that `sockets` names is the host's own, as it is.
+            // A directory that `sockets` names is the host's own, as it is.
             if let given, given.target != path { continue }
             if isCommand, given == nil { binds.append(Bind(path, at: path, isReadOnly: false)) }
             agents.append(
@@ -57,14 +57,14 @@ struct AgentNotices {
     /// Called once the masks are in place.
     init(_ agents: [SessionAgent] = []) {
         for agent in agents {
-            // gpg takes no folder that others may enter.
-            var folder = agent.mask
-            for part in agent.socket.utf8.dropFirst(folder.utf8.count).split(separator: UInt8(ascii: "/"))
+            // gpg takes no directory that others may enter.
+            var directory = agent.mask
+            for part in agent.socket.utf8.dropFirst(directory.utf8.count).split(separator: UInt8(ascii: "/"))
                 .dropLast()
             {
-                folder += "/" + String(decoding: part, as: UTF8.self)
-                mkdir(folder, 0o700)
-                chmod(folder, 0o700)
+                directory += "/" + String(decoding: part, as: UTF8.self)
+                mkdir(directory, 0o700)
+                chmod(directory, 0o700)
             }
             guard !agent.isAdmitted else { continue }
             if let listener = Socket.listening(at: agent.socket, backlog: 1, isBlocking: true) {
@@ -76,7 +76,7 @@ struct AgentNotices {
     /// A program has connected. From now on it finds no agent, and may start its own.
     mutating func tell(_ listener: Int32) {
         guard let agent = waiting.removeValue(forKey: listener) else { return }
-        StandardStreams.complain(
+        StandardStreams.printError(
             "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "
                 + "to let it use your keys, add --socket \(agent.socket)")
         unlink(agent.socket)

@@ -18,7 +18,7 @@ struct Builder {
     let signals: InheritedSignals
     /// To the launcher.
     let channel: Int32
-    /// A, which the sidecar is in (LaunchBeginning).
+    /// A, which the sidecar is in (EarlyLaunch).
     let userNamespace: Int32
     /// For init.
     let initChannel: Int32
@@ -59,7 +59,7 @@ struct Builder {
         var maker = maker
         let network = try NetworkSetup.make(
             plan.configuration.datapath, own: plan.ownAddress, pingGroups: plan.identity.pingGroups,
-            hasDoor: plan.configuration.hasDoor, host: HostSettings.read(), by: &maker)
+            hasPortProxy: plan.configuration.hasPortProxy, host: HostSettings.read(), by: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
         guard Packet.send(BuilderReport.network(network).encoded(), descriptors: descriptors, to: channel)
         else { throw LaunchFailure("the launcher is gone", fix: "") }

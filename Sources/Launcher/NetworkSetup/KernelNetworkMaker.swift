@@ -78,7 +78,7 @@ final class KernelNetworkMaker: NetworkMaker {
         case .mtu(let device, let bytes): try netlink.change(device, mtu: bytes)
         case .address(let prefix, let device): try netlink.add(prefix, to: device)
         case .route(let route): try netlink.add(route)
-        case .doorRule(let source): try netlink.addDoorRule(from: source)
+        case .portProxyRule(let source): try netlink.addPortProxyRule(from: source)
         }
     }
 
@@ -88,12 +88,14 @@ final class KernelNetworkMaker: NetworkMaker {
             workloadNetlink = nil
             close(workload)
             if packets >= 0 { close(packets) }
-            (workload, packets) = (-1, -1)
+            workload = -1
+            packets = -1
         case .mesh:
             meshNetlink = nil
             close(mesh)
             if dials >= 0 { close(dials) }
-            (mesh, dials) = (-1, -1)
+            mesh = -1
+            dials = -1
         }
     }
 

@@ -2,7 +2,7 @@
 //
 //   W, the workload's                               M, the mesh side
 //     eth0  OWN/16  ─────────── veth pair ───────────  m0  169.254.77.1/32
-//     tap0  to the userland stack                     lo  local 10.198.0.0/16, in table main
+//     tap0  to the user-space stack                     lo  local 10.198.0.0/16, in table main
 //     lo    127.0.0.1, local 10.199.0.0/16
 //
 //   That is for the range 10.198.0.0/15 (`MeshRange`). Its lower half goes via eth0, as does that of the alias;
@@ -29,7 +29,7 @@
 //
 //   The lower /49 goes via fe80::1; nothing else leads out of W. No address is looked for on the wire
 //   before it is used (NODAD), and the kernel makes none by itself. The TAP has no IPv6: with a link-local
-//   address it would begin to talk, and so start the userland stack, by itself.
+//   address it would begin to talk, and so start the user-space stack, by itself.
 
 import Identity
 import Workloads
@@ -53,7 +53,7 @@ package struct NetworkPlan: Equatable, Sendable {
         package var isLocal = false
         package var isInMainTable = true
         /// In W's table for answers to the outside.
-        package var isOfDoor = false
+        package var isOfPortRelay = false
     }
 
     package enum Step: Equatable, Sendable {
@@ -61,8 +61,8 @@ package struct NetworkPlan: Equatable, Sendable {
         case mtu(String, UInt32)
         case address(AddressPrefix, String)
         case route(Route)
-        /// What comes from this address is led by the door's table.
-        case doorRule(AddressPrefix)
+        /// What comes from this address is led by the port proxy's table.
+        case portProxyRule(AddressPrefix)
     }
 
     package struct Placed: Equatable, Sendable {
@@ -92,7 +92,7 @@ package struct NetworkPlan: Equatable, Sendable {
     ///   - datapath: `veth` or `slirp`.
     ///   - own: the workload's own VIPs.
     package init(
-        datapath: WorkloadConfiguration.Datapath, own: OwnAddress, hasTAP: Bool, hasDoor: Bool = false
+        datapath: WorkloadConfiguration.Datapath, own: OwnAddress, hasTAP: Bool, hasPortProxy: Bool = false
     ) {
         let source = IPAddress(v4: own.v4)
         steps = [Placed(space: .workload, step: .up("lo"))]
@@ -101,11 +101,13 @@ package struct NetworkPlan: Equatable, Sendable {
             let gateway = IPAddress(v4: own.ranges.own.gateway.number)
             steps += NetworkPlan.tap(besideVeth: datapath == .veth, source, gateway)
         }
-        if hasDoor, datapath == .veth { steps += NetworkPlan.door }
+        if hasPortProxy, datapath == .veth { steps += NetworkPlan.portProxy }
         // Last, since the kernel wants its source to be there. Without one, a program's datagrams to a peer's
         // local half would come from that very address, and not from where the peer's datagrams went.
         var locals = [AddressPrefix(IPAddress(v4: VirtualAddresses.localHalf(of: own.ranges.own.first)), 16)]
-        if own.ranges.own != .original { locals.append(AddressPrefix(IPAddress(v4: StandIns.base), 24)) }
+        if own.ranges.own != .original {
+            locals.append(AddressPrefix(IPAddress(v4: SubstituteAddresses.base), 24))
+        }
         for local in locals {
             let route = Route(
                 destination: local, device: "lo", source: source, isLocal: true, isInMainTable: false)
@@ -133,7 +135,7 @@ package struct NetworkPlan: Equatable, Sendable {
             + workload.map { Placed(space: .workload, step: $0) }
     }
 
-    private static let door: [Placed] = {
+    private static let portProxy: [Placed] = {
         let address = AddressPrefix(PortProxyAddress.v4)
         let all = AddressPrefix(IPAddress(v4: 0), 0)
         return [
@@ -143,8 +145,9 @@ package struct NetworkPlan: Equatable, Sendable {
             Placed(
                 space: .workload,
                 step: .route(
-                    Route(destination: all, gateway: meshGateway, device: workloadDevice, isOfDoor: true))),
-            Placed(space: .workload, step: .doorRule(address)),
+                    Route(destination: all, gateway: meshGateway, device: workloadDevice, isOfPortRelay: true)
+                )),
+            Placed(space: .workload, step: .portProxyRule(address)),
         ]
     }()
 

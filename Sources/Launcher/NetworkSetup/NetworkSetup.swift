@@ -21,7 +21,7 @@ enum NetworkSetup {
     /// Makes the networks of one workload, and says what they became.
     static func make(
         _ wanted: WorkloadConfiguration.Datapath, own: OwnAddress, pingGroups: ClosedRange<UInt32>,
-        hasDoor: Bool = false, host: HostSettings = HostSettings(), by maker: inout some NetworkMaker
+        hasPortProxy: Bool = false, host: HostSettings = HostSettings(), by maker: inout some NetworkMaker
     ) throws(LaunchFailure) -> SidecarNetwork {
         var network = SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false)
         if wanted != .slirp { _ = try enter(.mesh, pingGroups, hasVeth: true, &maker) }
@@ -40,7 +40,8 @@ enum NetworkSetup {
         }
         for setting in host.settings(on: network.datapath) { try maker.set(setting) }
         network.hasTAP = try makeTAP(isNeeded: network.datapath == .slirp, &maker)
-        let plan = NetworkPlan(datapath: network.datapath, own: own, hasTAP: network.hasTAP, hasDoor: hasDoor)
+        let plan = NetworkPlan(
+            datapath: network.datapath, own: own, hasTAP: network.hasTAP, hasPortProxy: hasPortProxy)
         for placed in plan.steps { try maker.perform(placed) }
         if kernelHasIPv6, !plan.stepsOfIPv6.isEmpty {
             network.hasIPv6 = performAll(plan.stepsOfIPv6, &maker)

@@ -101,7 +101,7 @@ final class RouteNetlink {
         defer { nl_addr_put(destination) }
         try RouteNetlink.check(rtnl_route_set_dst(entry, destination), "can't use \(route.destination)")
         let table = UInt32((route.isInMainTable ? RT_TABLE_MAIN : RT_TABLE_LOCAL).rawValue)
-        rtnl_route_set_table(entry, route.isOfDoor ? RouteNetlink.doorTable : table)
+        rtnl_route_set_table(entry, route.isOfPortRelay ? RouteNetlink.portProxyTable : table)
         if route.isLocal { rtnl_route_set_type(entry, UInt8(RTN_LOCAL)) }
         let scope = route.isLocal ? RT_SCOPE_HOST : route.gateway == nil ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE
         rtnl_route_set_scope(entry, UInt8(scope.rawValue))
@@ -124,22 +124,22 @@ final class RouteNetlink {
             "can't add the route to \(route.destination) by \(route.device)")
     }
 
-    /// Answers that come from this address are led by the door's table, before any other but the kernel's own.
-    func addDoorRule(from source: AddressPrefix) throws(LaunchFailure) {
+    /// Answers that come from this address are led by the port proxy's table, before any other but the kernel's own.
+    func addPortProxyRule(from source: AddressPrefix) throws(LaunchFailure) {
         guard let rule = rtnl_rule_alloc() else { throw RouteNetlink.outOfMemory }
         defer { rtnl_rule_put(rule) }
         let address = try RouteNetlink.address(source)
         defer { nl_addr_put(address) }
         rtnl_rule_set_family(rule, source.address.isV6 ? AF_INET6 : AF_INET)
         try RouteNetlink.check(rtnl_rule_set_src(rule, address), "can't use \(source)")
-        rtnl_rule_set_table(rule, RouteNetlink.doorTable)
+        rtnl_rule_set_table(rule, RouteNetlink.portProxyTable)
         rtnl_rule_set_prio(rule, 100)
         rtnl_rule_set_action(rule, UInt8(FR_ACT_TO_TBL))
         try RouteNetlink.check(
             rtnl_rule_add(socket, rule, NLM_F_EXCL), "can't add the rule for answers from \(source)")
     }
 
-    private static let doorTable: UInt32 = 77
+    private static let portProxyTable: UInt32 = 77
 
     private func index(of device: String) throws(LaunchFailure) -> Int32 {
         if let known = indexes[device] { return known }

@@ -11,16 +11,16 @@ enum WorkloadRange {
         _ configuration: WorkloadConfiguration, in paths: MeshPaths, keeps: Bool
     ) throws(LaunchFailure) -> LaunchRanges {
         let workload = configuration.workload
-        let folder = "\(paths.state)/addresses/\(workload.namespace)"
-        let file = "\(folder)/\(workload.name)"
+        let directory = "\(paths.state)/addresses/\(workload.namespace)"
+        let file = "\(directory)/\(workload.name)"
         var choice = RangeChoice(configuration)
         // Before the file is read: a launch beside this one writes that first, and its records later.
-        choice.isEarlier = [paths.recordsFolder(workload), paths.stateDataFolder(workload)].contains(
-            where: Folders.exists)
+        choice.isEarlier = [paths.recordsDirectory(workload), paths.stateDataDirectory(workload)].contains(
+            where: Directories.exists)
         choice.kept = FileBytes.text(file).flatMap {
             try? MeshRange(parsing: String($0.prefix { !$0.isNewline }))
         }
-        switch Folders.environment(LaunchRanges.variable) {
+        switch Directories.environment(LaunchRanges.variable) {
         case nil: break
         case LaunchRanges.earlier?: choice.isEarlier = true
         case let text?:
@@ -32,13 +32,13 @@ enum WorkloadRange {
         let ranges = choice.ranges
         guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
         if let kept = choice.kept, configuration.network.addresses == .automatic {
-            StandardStreams.complain(
+            StandardStreams.printError(
                 "\(workload) moves from \(kept) to \(ranges.own), since its egress leads to addresses in the former"
             )
         }
         // A full disk doesn't stop a launch. Each launch has a new file of its own, since several may begin at once.
         let new = "\(file).\(getpid())"
-        for path in [paths.state + "/addresses", folder] { mkdir(path, 0o700) }
+        for path in [paths.state + "/addresses", directory] { mkdir(path, 0o700) }
         try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8), isDurable: false, draft: new)
         return ranges
     }

@@ -7,9 +7,9 @@ import Workloads
 struct OrderSocket {
     let listener: Int32
 
-    /// - Parameter folder: the instance's own, which a mask hides from the workload.
-    init(in folder: String) throws(LaunchFailure) {
-        listener = try UnixAddress.listen(at: folder + "/" + MeshPaths.ordersSocketName, .packets)
+    /// - Parameter directory: the instance's own, which a mask hides from the workload.
+    init(in directory: String) throws(LaunchFailure) {
+        listener = try UnixAddress.listen(at: directory + "/" + MeshPaths.ordersSocketName, .packets)
     }
 
     /// The next one who may ask; nil where there is none.

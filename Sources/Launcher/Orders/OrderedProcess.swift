@@ -8,11 +8,11 @@ import SystemIO
 import Workloads
 
 /// Where the workload's programs run, as init keeps it for further ones.
-struct WorkloadPlace {
+struct ExecutionContext {
     /// Descriptors of the workload's user and mount namespaces, as its first process found them.
     let namespaces: [Int32]
     let environment: WorkloadEnvironment
-    let folder: SystemText?
+    let directory: SystemText?
     /// The workload has its caller's ids, and so no capability.
     let isKept: Bool
     /// Its address in the mesh.
@@ -28,18 +28,20 @@ struct WorkloadPlace {
         }
         self.namespaces = namespaces
         environment = WorkloadEnvironment(plan.environment)
-        folder = plan.workingFolder
+        directory = plan.workingDirectory
         isKept = plan.identity.isKept
         own = plan.ownAddress.v4
         rights = plan.image?.rights
     }
 
     /// That of a program with an image of its own.
-    init(_ part: ImagePart, mounts: Int32, beside first: WorkloadPlace) {
+    init(_ part: ImagePart, mounts: Int32, beside first: ExecutionContext) {
         namespaces = [first.namespaces[0], mounts]
         environment = WorkloadEnvironment(part.environment)
-        folder = SystemText(part.image.program.folder)
-        (isKept, own, rights) = (false, first.own, part.image.rights)
+        directory = SystemText(part.image.program.directory)
+        isKept = false
+        own = first.own
+        rights = part.image.rights
     }
 
     /// With no more rights than the workload's first process had.
@@ -55,20 +57,20 @@ struct WorkloadPlace {
 
 struct OrderedProcess {
     let order: ProgramOrder
-    let place: WorkloadPlace
+    let context: ExecutionContext
     let streams: [Int32]
     let connection: Int32
 
     func run() -> Never {
         do throws(LaunchFailure) {
             setsid()
-            try place.enter()
-            try enterFolder()
-            try place.rights?.take(streams: streams)
+            try context.enter()
+            try enterDirectory()
+            try context.rights?.take(streams: streams)
             for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }
             if order.hasTerminal { try checked(ioctl(0, UInt(TIOCSCTTY), 0), "can't take the terminal") }
             Descriptors.closeAll(but: [connection])
-            if let probe = order.probe { ProbeRun(probe: probe, own: place.own).run() }
+            if let probe = order.probe { ProbeRun(probe: probe, own: context.own).run() }
             try become()
         } catch {
             OrderedPrograms.refuse(error, to: connection)
@@ -77,17 +79,19 @@ struct OrderedProcess {
     }
 
     /// To where the workload began, if that can still be reached, and from there to the one that is asked for.
-    private func enterFolder() throws(LaunchFailure) {
-        if let folder = place.folder { _ = chdir(folder.terminated) }
-        guard let folder = order.folder.map({ SystemText($0) }), chdir(folder.terminated) < 0 else { return }
+    private func enterDirectory() throws(LaunchFailure) {
+        if let directory = context.directory { _ = chdir(directory.terminated) }
+        guard let directory = order.directory.map({ SystemText($0) }), chdir(directory.terminated) < 0 else {
+            return
+        }
         let code = errno
         throw LaunchFailure(
-            "can't begin in the directory \(folder): \(errorText(code))", fix: "name another by --workdir",
+            "can't begin in the directory \(directory): \(errorText(code))", fix: "name another by --workdir",
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
     private func become() throws(LaunchFailure) -> Never {
-        var environment = place.environment
+        var environment = context.environment
         for variable in order.environment { environment.set(SystemText(variable)) }
         let words = order.words.map { SystemText($0) }
         let path: SystemText

@@ -27,15 +27,16 @@ struct OrderedPrograms {
         var isFollower = false
     }
 
-    private let place: WorkloadPlace
+    private let context: ExecutionContext
     /// Those of the workload's programs, where it has several, by their names.
-    private let places: [String: WorkloadPlace]
+    private let contexts: [String: ExecutionContext]
     private var clients: [Client] = []
     /// Those that run: by their numbers, which are their sessions', too.
     private(set) var processes: Set<pid_t> = []
 
-    init(place: WorkloadPlace, places: [String: WorkloadPlace]) {
-        (self.place, self.places) = (place, places)
+    init(context: ExecutionContext, contexts: [String: ExecutionContext]) {
+        self.context = context
+        self.contexts = contexts
     }
 
     /// What init waits for.
@@ -84,15 +85,16 @@ struct OrderedPrograms {
                     fix: "end some of them")
             }
             let order = try OrderedPrograms.order(in: descriptors[0])
-            let place = try self.place(of: order)
+            let context = try self.context(of: order)
             let child = try checked(mesh_clone(0, SIGCHLD), "can't start a process", fix: ProcessLimits.fix)
             if child == 0 {
                 OrderedProcess(
-                    order: order, place: place, streams: Array(descriptors[1...]), connection: connection
+                    order: order, context: context, streams: Array(descriptors[1...]), connection: connection
                 ).run()
             }
             clients[index].process = child
-            (clients[index].run, clients[index].stopSignal) = (order.run, order.stopSignal ?? SIGTERM)
+            clients[index].run = order.run
+            clients[index].stopSignal = order.stopSignal ?? SIGTERM
             processes.insert(child)
         } catch {
             OrderedPrograms.refuse(error, to: connection)
@@ -100,10 +102,10 @@ struct OrderedPrograms {
         }
     }
 
-    private func place(of order: ProgramOrder) throws(LaunchFailure) -> WorkloadPlace {
-        guard let program = order.program else { return place }
-        if let place = places[program] { return place }
-        let names = places.keys.sorted().joined(separator: ", ")
+    private func context(of order: ProgramOrder) throws(LaunchFailure) -> ExecutionContext {
+        guard let program = order.program else { return context }
+        if let context = contexts[program] { return context }
+        let names = contexts.keys.sorted().joined(separator: ", ")
         throw LaunchFailure(
             "the workload has no program \(program)",
             fix: names.isEmpty ? "it has only one: leave the name out" : "there are \(names)")
@@ -136,7 +138,8 @@ struct OrderedPrograms {
             return
         }
         clients[index].process = known.process
-        (clients[index].stopSignal, clients[index].isFollower) = (known.stopSignal, true)
+        clients[index].stopSignal = known.stopSignal
+        clients[index].isFollower = true
     }
 
     private func signal(_ client: Client, _ number: Int32, toGroup: Bool) {

@@ -52,7 +52,7 @@ struct ProbeRun {
         return found[..<Int(count)].filter { listener in
             let bytes = withUnsafeBytes(of: listener.address) { Array($0.prefix(Int(listener.address_size))) }
             guard listener.port == probe.port, let address = IPAddress(bytes) else { return false }
-            return ListeningPlace(address, isIPv6Only: listener.is_ipv6_only != 0)
+            return ListeningScope(address, isIPv6Only: listener.is_ipv6_only != 0)
                 .isReached(own: IPAddress(v4: own), twin: IPAddress(high: 0, low: 1))
         }
     }

@@ -36,13 +36,13 @@ struct ProgramGroup {
         programs = ProgramSet(wanted, ends: plan.configuration.ends, at: MonotonicTime.current())
         self.channel = channel
         self.plan = plan
-        standingsFile = plan.instanceFolder + "/" + MeshPaths.programsName
+        standingsFile = plan.instanceDirectory + "/" + MeshPaths.programsName
         for program in wanted {
             do throws(LaunchFailure) {
                 members.append(Member(log: try OutputLog.make(plan, program: program.name)))
             } catch {
                 members.append(Member())
-                StandardStreams.complain("\(program.name) has no log: \(error)")
+                StandardStreams.printError("\(program.name) has no log: \(error)")
             }
             let part = plan.parts.first { $0.name == program.name }
             members[members.count - 1].stopSignal = part?.image.program.stopSignal ?? plan.stopSignal
@@ -120,9 +120,10 @@ struct ProgramGroup {
             order.program = program.name
         } else {
             order.environment = program.environment.map { Array($0.utf8) }
-            order.folder = program.folder.map { Array($0.utf8) }
+            order.directory = program.directory.map { Array($0.utf8) }
         }
-        (order.run, order.stopSignal) = (program.name, members[index].stopSignal)
+        order.run = program.name
+        order.stopSignal = members[index].stopSignal
         let bytes = order.encoded()
         let (own, inits) = try Packet.pair()
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)
@@ -156,14 +157,14 @@ struct ProgramGroup {
         members[index].connection = -1
         let now = MonotonicTime.current()
         programs.ended(index, status, at: now)
-        var text = text + (plan.limited?.news().map { ": it \($0)" } ?? "")
+        var text = text + (plan.limited?.newKillReason().map { ": it \($0)" } ?? "")
         if case .idle(let due?) = programs.entries[index].phase {
             text += "; it starts again in \(Double((due - now).milliseconds) / 1000) s"
         }
         if members[index].log != nil {
             members[index].log?.note(text)
         } else {
-            StandardStreams.complain("\(programs.entries[index].program.name) \(text)")
+            StandardStreams.printError("\(programs.entries[index].program.name) \(text)")
         }
         noteStandings()
     }
@@ -174,7 +175,7 @@ struct ProgramGroup {
         let standings = programs.standings(
             at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
         // Where the disk is full, the last ones stay.
-        try? FileBytes.replace(standingsFile, with: ProgramStanding.encoded(standings), isDurable: false)
+        try? FileBytes.replace(standingsFile, with: ProgramStatus.encoded(standings), isDurable: false)
     }
 
     /// What was said last, once no process of the workload runs.

@@ -1,4 +1,4 @@
-// The files that a workload's output is kept in: appended to, and begun anew where one is full.
+// The files that a workload's output is kept in: appended to, and begun again where one is full.
 //
 // What the disk refuses is lost and counted, and the program never hears of it. The next entry that finds room says
 // before itself how much that was.
@@ -10,7 +10,7 @@ import Workloads
 
 struct OutputFiles {
     private let path: String
-    private let keeping: OutputKeeping
+    private let keeping: OutputRetention
     /// Held for as long as this process lives.
     private let lock: Int32
     /// -1 where it couldn't be made.
@@ -20,19 +20,19 @@ struct OutputFiles {
     private var lost: (count: Int, code: Int32)?
     private var hasComplained = false
 
-    /// Takes the workload's first folder that no other instance writes to, and goes on there.
+    /// Takes the workload's first directory that no other instance writes to, and goes on there.
     ///
     /// - Parameter program: the one of several whose output this is.
     init(
-        _ workload: WorkloadName, _ keeping: OutputKeeping, in paths: MeshPaths, owner: uid_t,
+        _ workload: WorkloadName, _ keeping: OutputRetention, in paths: MeshPaths, owner: uid_t,
         program: String? = nil
     ) throws(LaunchFailure) {
         self.keeping = keeping
-        let parent = paths.outputFolder(workload)
-        for number in 0..<Limits.outputFoldersMaximum {
-            let folder = "\(parent)/\(MeshPaths.outputFolderName(number, program: program))"
-            try Folders.make(folder, owner: owner, setting: "MESH_STATE_DIR")
-            let lockPath = folder + "/" + MeshPaths.outputLockName
+        let parent = paths.outputDirectory(workload)
+        for number in 0..<Limits.outputDirectoriesMaximum {
+            let directory = "\(parent)/\(MeshPaths.outputDirectoryName(number, program: program))"
+            try Directories.make(directory, owner: owner, setting: "MESH_STATE_DIR")
+            let lockPath = directory + "/" + MeshPaths.outputLockName
             let lock = try checked(
                 open(lockPath, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600), "can't make \(lockPath)")
             guard OutputFiles.take(lock) else {
@@ -40,12 +40,12 @@ struct OutputFiles {
                 continue
             }
             self.lock = lock
-            path = folder + "/" + MeshPaths.outputName
+            path = directory + "/" + MeshPaths.outputName
             reopen()
             return
         }
         throw LaunchFailure(
-            "\(Limits.outputFoldersMaximum) instances of \(workload) keep logs already",
+            "\(Limits.outputDirectoriesMaximum) instances of \(workload) keep logs already",
             fix: "end some of them")
     }
 
@@ -83,7 +83,7 @@ struct OutputFiles {
         let code = errno
         if !hasComplained {
             hasComplained = true
-            StandardStreams.complain("output is lost, since \(path) can't be written: \(errorText(code))")
+            StandardStreams.printError("output is lost, since \(path) can't be written: \(errorText(code))")
         }
         lost = ((lost?.count ?? 0) + count, code)
     }
@@ -135,5 +135,5 @@ struct OutputFiles {
 
 extension Limits {
     /// Instances of one workload whose output is kept.
-    package static let outputFoldersMaximum = 256
+    package static let outputDirectoriesMaximum = 256
 }

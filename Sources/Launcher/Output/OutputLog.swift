@@ -127,8 +127,8 @@ extension Outcome {
     /// For the log's last line.
     var text: String {
         switch self {
-        case .workload(let status, let complaint):
-            "ended with \(WaitStatus(raw: status).text)" + (complaint.map { ": \($0.line)" } ?? "")
+        case .workload(let status, let failure):
+            "ended with \(WaitStatus(raw: status).text)" + (failure.map { ": \($0.line)" } ?? "")
         case .failure(let failure): "didn't start: \(failure.line)"
         case .signal(let signal): "ended with signal \(signal) before it began"
         }

@@ -23,7 +23,8 @@ struct GatewayPorts {
         sockets = zip(lines, plan.published).map { ($0, $1) }
         channel = lines.contains(where: \.isForwarded) ? STDIN_FILENO : -1
         file =
-            plan.configuration.workload == .gateway ? plan.instanceFolder + "/" + GatewayPort.fileName : nil
+            plan.configuration.workload == .gateway
+            ? plan.instanceDirectory + "/" + GatewayPort.fileName : nil
         if channel >= 0 { Descriptors.makeNonBlocking(channel) }
     }
 

@@ -8,7 +8,7 @@ import SystemIO
 struct InitLoop {
     let workload: pid_t
     let channel: Int32
-    private var leftBehind: LeftBehind
+    private var leftBehind: OrphanedProcesses
     private var agents: AgentNotices
     /// What the program gets in place of SIGTERM.
     private let stopSignal: Int32
@@ -18,16 +18,16 @@ struct InitLoop {
     private var isEnding = false
 
     init(
-        workload: pid_t, channel: Int32, program: String, place: WorkloadPlace,
-        places: [String: WorkloadPlace],
+        workload: pid_t, channel: Int32, program: String, context: ExecutionContext,
+        contexts: [String: ExecutionContext],
         stopSignal: Int32, agents: AgentNotices
     ) {
         self.agents = agents
         self.stopSignal = stopSignal
         self.workload = workload
         self.channel = channel
-        leftBehind = LeftBehind(program: program)
-        ordered = OrderedPrograms(place: place, places: places)
+        leftBehind = OrphanedProcesses(program: program)
+        ordered = OrderedPrograms(context: context, contexts: contexts)
     }
 
     mutating func run() -> Never {
@@ -110,7 +110,7 @@ struct InitLoop {
             case .stopped(let signal): report(.stopped(signal: signal))
             case .continued: report(.continued)
             case .exited, .killed:
-                if status == 0, !isEnding { leftBehind.complain(besides: ordered.processes) }
+                if status == 0, !isEnding { leftBehind.warn(besides: ordered.processes) }
                 report(.ended(waitStatus: status))
                 _exit(0)
             }

@@ -27,8 +27,8 @@ struct InitialProcess {
         Descriptors.closeAll(
             but: [channel, start] + plan.executable.descriptors + plan.handed + plan.output)
         let workload: pid_t
-        let places: [String: WorkloadPlace]
-        let place: WorkloadPlace
+        let contexts: [String: ExecutionContext]
+        let context: ExecutionContext
         var agents = AgentNotices()
         do throws(LaunchFailure) {
             if !plan.sharedMemory.isEmpty { try MountSetup.isolate() }
@@ -43,7 +43,7 @@ struct InitialProcess {
                 try MountSetup(masks: plan.masks, launcher: plan.launcher).apply()
                 agents = AgentNotices(plan.masks.agents)
             }
-            (workload, place, places) = try startWorkload(makers)
+            (workload, context, contexts) = try startWorkload(makers)
         } catch {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
@@ -52,14 +52,14 @@ struct InitialProcess {
         if let stream = plan.output.last { dup2(stream, 2) }
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
         var loop = InitLoop(
-            workload: workload, channel: channel, program: plan.command[0].description, place: place,
-            places: places, stopSignal: plan.stopSignal, agents: agents)
+            workload: workload, channel: channel, program: plan.command[0].description, context: context,
+            contexts: contexts, stopSignal: plan.stopSignal, agents: agents)
         loop.run()
     }
 
     private func startWorkload(
         _ makers: [ImagePartMaker]
-    ) throws(LaunchFailure) -> (pid_t, WorkloadPlace, [String: WorkloadPlace]) {
+    ) throws(LaunchFailure) -> (pid_t, ExecutionContext, [String: ExecutionContext]) {
         var mapped: [Int32] = [-1, -1]
         try checked(pipe(&mapped), "pipe")
         let flags = UInt64(MESH_NEW_USER | MESH_NEW_MOUNTS)
@@ -73,18 +73,18 @@ struct InitialProcess {
         }
         close(mapped[0])
         try plan.identity.writeInner(child)
-        let place = try WorkloadPlace(plan, workload: child)
-        var places: [String: WorkloadPlace] = [:]
-        for program in plan.configuration.programs { places[program.name] = place }
+        let context = try ExecutionContext(plan, workload: child)
+        var contexts: [String: ExecutionContext] = [:]
+        for program in plan.configuration.programs { contexts[program.name] = context }
         for maker in makers {
-            let mounts = try maker.finish(in: place.namespaces[0])
-            places[maker.part.name] = WorkloadPlace(maker.part, mounts: mounts, beside: place)
+            let mounts = try maker.finish(in: context.namespaces[0])
+            contexts[maker.part.name] = ExecutionContext(maker.part, mounts: mounts, beside: context)
         }
         InitName.take()
         // From here on nobody else may read this process, and its files in /proc are root's.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)
         close(mapped[1])
-        return (child, place, places)
+        return (child, context, contexts)
     }
 }

@@ -18,7 +18,7 @@ struct LeaseWatch {
 
     /// Nil for a launch without a lease.
     init?() {
-        guard let path = Folders.environment(LeaseFile.variableName) else { return nil }
+        guard let path = Directories.environment(LeaseFile.variableName) else { return nil }
         self.path = path
     }
 
@@ -26,7 +26,7 @@ struct LeaseWatch {
     @discardableResult
     mutating func act(at now: UInt64) -> Bool {
         if now >= next {
-            next = now &+ LeaseFile.readingSpan.nanoseconds
+            next = now &+ LeaseFile.readingDuration.nanoseconds
             let content = FileBytes.read(path, limit: LeaseFile.bytes, followsLink: false) ?? []
             if let read = LeaseFile.deadline(in: content)?.nanoseconds, read != deadline,
                 mesh_die_at(read) == 0

@@ -28,33 +28,34 @@ enum NodeStart {
         try refuseReadOnly(paths.state, "state", "MESH_STATE_DIR")
         try refuseReadOnly(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
         if NodeStartUnit.start() { return }
-        let complaints = open(
-            complaintFile(paths), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        defer { if complaints >= 0 { close(complaints) } }
+        let errorOutput = open(
+            errorFile(paths), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        defer { if errorOutput >= 0 { close(errorOutput) } }
         try Spawn.detach(
-            [try programs.own("mesh-node")], complaints: complaints < 0 ? nil : complaints, standing: wanted)
+            [try programs.own("mesh-node")], errorOutput: errorOutput < 0 ? nil : errorOutput,
+            standing: wanted)
     }
 
     /// For who asks every two milliseconds: a node that has ended meanwhile is started again, now and then.
     static func again(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)
         guard attempt % interval == 0 else { return }
-        if attempt / interval > Limits.nodeStartsMaximum, let why = complaint(paths) {
+        if attempt / interval > Limits.nodeStartsMaximum, let why = lastError(paths) {
             throw LaunchFailure(why, fix: "")
         }
         try ensure(paths, programs: try Programs.beside())
     }
 
     /// What the last node that was started from a launch said before it had a log: why it can't serve.
-    static func complaint(_ paths: MeshPaths) -> String? {
+    static func lastError(_ paths: MeshPaths) -> String? {
         guard answering(paths.topicsSocket) == nil,
-            let text = FileBytes.read(complaintFile(paths), limit: Limits.logLineBytesMaximum)
+            let text = FileBytes.read(errorFile(paths), limit: Limits.logLineBytesMaximum)
         else { return nil }
         let lines = String(decoding: text, as: UTF8.self).split(separator: "\n")
         return lines.last.map(String.init)
     }
 
-    private static func complaintFile(_ paths: MeshPaths) -> String { paths.runtime + "/node.complaint" }
+    private static func errorFile(_ paths: MeshPaths) -> String { paths.runtime + "/node.complaint" }
 
     /// The process that listens there; 0 where it can't be said. Nil where nobody does.
     static func answering(_ path: String) -> pid_t? {
@@ -69,11 +70,11 @@ enum NodeStart {
 
     /// Of a read-only disk only the node would know, whose log can't be written then.
     private static func refuseReadOnly(
-        _ folder: String, _ what: String, _ variable: String
+        _ directory: String, _ what: String, _ variable: String
     ) throws(LaunchFailure) {
-        guard access(folder, W_OK) != 0 else { return }
+        guard access(directory, W_OK) != 0 else { return }
         throw LaunchFailure(
-            "the \(what) directory \(folder) can't be written: \(errorText(errno))",
+            "the \(what) directory \(directory) can't be written: \(errorText(errno))",
             fix: "make it writable, or name another in \(variable)")
     }
 }
@@ -88,7 +89,8 @@ extension NodeStart {
 
     /// Whether this process could give a node more than that one has.
     private static func isPoor(_ node: pid_t) -> Bool {
-        var (own, its) = (mesh_standing(), mesh_standing())
+        var own = mesh_standing()
+        var its = mesh_standing()
         guard node > 1, mesh_read_standing(node, &its) == 0, mesh_read_standing(getpid(), &own) == 0 else {
             return false
         }

@@ -5,7 +5,7 @@ import Glibc
 
 enum NodeStartUnit {
     private static let name = "mesh-node.service"
-    /// The unit runs without them: a node of other folders, or of a test's, isn't its.
+    /// The unit runs without them: a node of other directories, or of a test's, isn't its.
     private static let foreign = [
         "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR", "MESH_LEAF_SECONDS",
         "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", OwnEnvironment.moreName,
@@ -14,10 +14,10 @@ enum NodeStartUnit {
     /// - Returns: whether the service manager has started it; where not, somebody else must.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
-        let session = Folders.environment("XDG_RUNTIME_DIR") ?? ""
-        guard !foreign.contains(where: { Folders.environment($0) != nil }),
-            Folders.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private"),
-            folders(isRoot ? "system" : "user").contains(where: { Folders.exists("\($0)/\(name)") }),
+        let session = Directories.environment("XDG_RUNTIME_DIR") ?? ""
+        guard !foreign.contains(where: { Directories.environment($0) != nil }),
+            Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private"),
+            directories(isRoot ? "system" : "user").contains(where: { Directories.exists("\($0)/\(name)") }),
             case .found(let systemctl) = Programs.search(SystemText("systemctl"))
         else { return false }
         var output: [UInt8] = []
@@ -26,7 +26,7 @@ enum NodeStartUnit {
         return WaitStatus(raw: status) == .exited(code: 0)
     }
 
-    private static func folders(_ kind: String) -> [String] {
+    private static func directories(_ kind: String) -> [String] {
         ["/etc", "/usr/local/lib", "/usr/lib", "/lib"].map { "\($0)/systemd/\(kind)" }
     }
 }

@@ -16,7 +16,7 @@ struct RefusalNotices {
 
     /// Nil for a launch that no runner keeps.
     private let history: (file: String, workload: WorkloadName)?
-    private var allowance = Allowance(burst: Limits.refusalNoticesMaximum, perSecond: 1)
+    private var allowance = TokenBucket(burst: Limits.refusalNoticesMaximum, perSecond: 1)
 
     init(_ plan: LaunchPlan) {
         let isKept = getenv(MeshPaths.instanceNumberName) != nil
@@ -29,7 +29,7 @@ struct RefusalNotices {
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {
             return
         }
-        if RefusalNotices.isFree { StandardStreams.complain(what) } else { kept.append(what) }
+        if RefusalNotices.isFree { StandardStreams.printError(what) } else { kept.append(what) }
     }
 
     private mutating func record(_ what: String) {
@@ -45,7 +45,7 @@ struct RefusalNotices {
             to: file)
     }
 
-    func finish() { for what in kept { StandardStreams.complain(what) } }
+    func finish() { for what in kept { StandardStreams.printError(what) } }
 
     /// Whether lines are shown as they come, and the terminal takes more: the launcher never waits for it.
     private static var isFree: Bool {

@@ -57,7 +57,7 @@ struct RunnerWatch {
         }
         // Where it can't be started, runner.log says why, and a later try may succeed.
         try? Spawn.detach(
-            [program, "--detach"], standing: NodeStart.wanted, variables: OwnEnvironment.folders(paths))
+            [program, "--detach"], standing: NodeStart.wanted, variables: OwnEnvironment.directories(paths))
         next = now &+ pause
         pause = min(pause * 2, RunnerWatch.pauseMaximum)
     }

@@ -1,4 +1,4 @@
-// Starting processes for a sidecar, whose filter of system calls lets it execute nothing: the userland stack,
+// Starting processes for a sidecar, whose filter of system calls lets it execute nothing: the user-space stack,
 // the state, and the process that runs scripts.
 
 import CLinuxShims
@@ -6,7 +6,7 @@ import Glibc
 import SystemIO
 
 /// What a process needs to become one of those.
-struct SidecarChildSeed {
+struct SidecarChildSpawnPlan {
     /// The executable's path and its arguments.
     let command: [String]
     /// What it finds as descriptors 3 and following; first its end of its channel to the sidecar.
@@ -43,13 +43,13 @@ struct SidecarChildSeed {
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         execve(
             command[0], CStrings(command).pointers, OwnEnvironment.pointers(for: .confined, own: variables))
-        StandardStreams.complain("can't execute \(command[0]): \(errorText(errno))")
+        StandardStreams.printError("can't execute \(command[0]): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }
 
     private func fail(_ why: String) -> Never {
         dup2(log, 2)
-        StandardStreams.complain(why)
+        StandardStreams.printError(why)
         _exit(ExitCode.ownFailure)
     }
 }

@@ -11,7 +11,7 @@ struct SidecarChildren {
     private var hasReportedLibrary = false
 
     /// Starts one in place of those of its kind. Where that fails its channel ends, and the sidecar asks again.
-    mutating func start(_ kind: Kind, _ seed: SidecarChildSeed, in userNamespace: Int32) {
+    mutating func start(_ kind: Kind, _ seed: SidecarChildSpawnPlan, in userNamespace: Int32) {
         end(kind)
         if let process = try? seed.start(in: userNamespace) { processes.append((process, kind)) }
     }
@@ -29,7 +29,7 @@ struct SidecarChildren {
         let kind = processes.remove(at: index).kind
         if kind == .stack, status == .exited(code: StackLaunch.missingLibraryCode), !hasReportedLibrary {
             hasReportedLibrary = true
-            StandardStreams.complain(
+            StandardStreams.printError(
                 "egress and the datapath slirp need \(StackLaunch.library), which can't be loaded; "
                     + "as root: apt install libslirp0")
         }

@@ -13,7 +13,7 @@ enum OwnEnvironment {
         case confined
     }
 
-    /// By which folders, programs and words are found; and all that begin with `MESH_`.
+    /// By which directories, programs and words are found; and all that begin with `MESH_`.
     private static let kept = [
         "HOME", "PATH", "LANG", "TERM", "NO_COLOR", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME",
         "XDG_CACHE_HOME",
@@ -57,8 +57,8 @@ enum OwnEnvironment {
         return list
     }
 
-    /// The user's own and mesh's folders: the workload may have been given others.
-    static func folders(_ paths: MeshPaths) -> [String] {
+    /// The user's own and mesh's directories: the workload may have been given others.
+    static func directories(_ paths: MeshPaths) -> [String] {
         let home = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) }
         return (home.map { ["HOME=\($0)"] } ?? []) + [
             "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",

@@ -1,11 +1,11 @@
-// Starting mesh-sidecar: the first time in a process that A is made with (LaunchBeginning); later in one that enters A.
+// Starting mesh-sidecar: the first time in a process that A is made with (EarlyLaunch); later in one that enters A.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
 /// What a process needs to become a sidecar.
-struct SidecarSeed {
+struct SidecarSpawnPlan {
     let executable: String
     /// The sidecar's end of the control socket.
     let control: Int32
@@ -26,10 +26,10 @@ struct SidecarSeed {
             dup2(log, 1)
             dup2(log, 2)
         }
-        if control == SidecarSeed.controlDescriptor {
+        if control == SidecarSpawnPlan.controlDescriptor {
             _ = fcntl(control, F_SETFD, 0)
         } else {
-            dup2(control, SidecarSeed.controlDescriptor)
+            dup2(control, SidecarSpawnPlan.controlDescriptor)
         }
         _ = mesh_close_range(4, .max)
         ChildProcess.resetSignals()
@@ -38,7 +38,7 @@ struct SidecarSeed {
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         let arguments = CStrings([executable])
         execve(executable, arguments.pointers, OwnEnvironment.pointers())
-        StandardStreams.complain("can't execute \(executable): \(errorText(errno))")
+        StandardStreams.printError("can't execute \(executable): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }
 
@@ -46,7 +46,7 @@ struct SidecarSeed {
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
         try Spawn.fork(executable) {
             guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
-                StandardStreams.complain("can't enter the user namespace: \(errorText(errno))")
+                StandardStreams.printError("can't enter the user namespace: \(errorText(errno))")
                 _exit(ExitCode.ownFailure)
             }
             become()

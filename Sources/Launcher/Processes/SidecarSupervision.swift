@@ -2,17 +2,17 @@
 //
 // Theory of operation
 //
-//   first: LaunchBeginning ──► ready ──► ended ──► pause ──► started by the launcher ──► ready …
+//   first: EarlyLaunch ──► ready ──► ended ──► pause ──► started by the launcher ──► ready …
 //
 //   A sidecar that ends while the workload lives is replaced, under the next incarnation number, and told
 //   everything that the first was told, with the same descriptors. The pause doubles from 10 ms to 1 s,
-//   and begins anew once a sidecar has served for a while. The launcher never gives up.
+//   and begins again once a sidecar has served for a while. The launcher never gives up.
 //
 //   The next one may be of another release. It says first what it speaks; one that doesn't is an early one, for which
 //   everything is as it was then.
 //
 //   A gateway that hands over lives on beside the next one, until its last client has gone. Callees keep one session for
-//   each instance id, so the next one gets another id. The id's first half, which names the folder, stays.
+//   each instance id, so the next one gets another id. The id's first half, which names the directory, stays.
 
 import CLinuxShims
 import Glibc
@@ -40,7 +40,7 @@ struct SidecarSupervision {
     private var wordBy: UInt64?
     /// What the sidecar speaks; 0 until it has said so.
     private var speech: UInt64 = 0
-    private var kept = KeptForSidecar()
+    private var kept = RetainedSockets()
 
     private let plan: LaunchPlan
     private let log: Int32?
@@ -62,7 +62,9 @@ struct SidecarSupervision {
     ///   - log: where sidecars write; nil for the launcher's own streams.
     init(plan: LaunchPlan, first: FirstSidecar, log: Int32?, digest: GrantedExecutable?) {
         self.plan = plan
-        (processID, control, userNamespace) = (first.processID, first.control, first.userNamespace)
+        processID = first.processID
+        control = first.control
+        userNamespace = first.userNamespace
         self.log = log
         self.digest = digest
         Descriptors.makeNonBlocking(control)
@@ -97,7 +99,7 @@ struct SidecarSupervision {
     mutating func speaks(_ version: UInt64) {
         guard speech == 0, version > 0 else { return }
         speech = version
-        send(.speaks(LaunchSpeech.own))
+        send(.speaks(LaunchProtocolLevel.own))
         if wordBy != nil { introduce() }
         holdDials()
         holdPackets()
@@ -166,7 +168,7 @@ struct SidecarSupervision {
     /// When `act` is to be called, in nanoseconds.
     var next: UInt64? { [nextStart, wordBy].compactMap { $0 }.min() }
 
-    /// The last sidecar's state holds its folder's lock until it is gone. A sidecar beside it would take another folder.
+    /// The last sidecar's state holds its directory's lock until it is gone. A sidecar beside it would take another directory.
     private var nextStart: UInt64? { children.has(.state) ? nil : restartAt }
 
     mutating func act(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
@@ -183,7 +185,7 @@ struct SidecarSupervision {
         guard network != nil || plan.configuration.isGateway else { return }
         let (own, theirs) = try Packet.pair()
         defer { close(theirs) }
-        let seed = SidecarSeed(executable: plan.sidecar, control: theirs, log: log, launcher: launcher)
+        let seed = SidecarSpawnPlan(executable: plan.sidecar, control: theirs, log: log, launcher: launcher)
         do throws(LaunchFailure) {
             processID = try seed.start(in: userNamespace)
         } catch {
@@ -202,13 +204,14 @@ struct SidecarSupervision {
     /// Tells a later sidecar what the first was told by and by.
     private mutating func introduce() {
         wordBy = nil
-        if speech >= LaunchSpeech.keeping { kept.handOver { send(.kept($0), [$1]) } }
+        if speech >= LaunchProtocolLevel.keeping { kept.handOver { send(.kept($0), [$1]) } }
         sendNetwork()
         if let workload { send(.workload(processID: workload)) }
     }
 
     private mutating func holdDials() {
-        guard speech >= LaunchSpeech.keeping, network != nil, let dials = kept.dials.begin(own: 0) else {
+        guard speech >= LaunchProtocolLevel.keeping, network != nil, let dials = kept.dials.begin(own: 0)
+        else {
             return
         }
         send(.dials, [dials])
@@ -216,7 +219,7 @@ struct SidecarSupervision {
 
     private mutating func holdPackets() {
         guard speech > 0 else { return }
-        guard speech >= LaunchSpeech.judging else { return kept.packets.end() }
+        guard speech >= LaunchProtocolLevel.judging else { return kept.packets.end() }
         if let packets = kept.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
     }
 
@@ -232,17 +235,17 @@ struct SidecarSupervision {
         case .stack:
             guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
             let own = IPv4Address(number: plan.ownAddress.v4)
-            arguments = [StackLaunch.verb, network.message.datapath.rawValue, own.description]
+            arguments = [StackLaunch.subcommand, network.message.datapath.rawValue, own.description]
             given = [descriptors[0], tap]
             // First, so that the former stack can't turn them on again.
             children.end(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
-        case .scripts: arguments = [ScriptLaunch.verb]
+        case .scripts: arguments = [ScriptLaunch.subcommand]
         case .state:
-            arguments = [StateLaunch.verb]
+            arguments = [StateLaunch.subcommand]
             Packet.send(StateLaunch.receipt, to: descriptors[0])
         }
-        let seed = SidecarChildSeed(
+        let seed = SidecarChildSpawnPlan(
             command: [plan.sidecar] + arguments, descriptors: given, variables: variables,
             log: descriptors[1], launcher: launcher)
         children.start(kind, seed, in: userNamespace)
@@ -266,7 +269,7 @@ struct SidecarSupervision {
 
     /// Asks the sidecar to tell its callers that the program is about to end. False: it can't.
     func leave() -> Bool {
-        guard isReady, control >= 0, speech >= LaunchSpeech.leaving else { return false }
+        guard isReady, control >= 0, speech >= LaunchProtocolLevel.leaving else { return false }
         send(.leave)
         return true
     }
@@ -287,7 +290,7 @@ struct SidecarSupervision {
     /// What `mesh reload` has changed since the launch, as the last sidecar left it.
     private var reloaded: [UInt8]? {
         guard incarnation > 1 else { return nil }
-        let file = plan.paths.instanceFolder(plan.instance) + "/" + MeshPaths.configurationName
+        let file = plan.paths.instanceDirectory(plan.instance) + "/" + MeshPaths.configurationName
         return FileBytes.read(file).flatMap { (try? WorkloadConfiguration(canonical: $0)) == nil ? nil : $0 }
     }
 

@@ -17,7 +17,7 @@ package enum SignalRoute: Equatable, Sendable {
     /// It is the program's.
     case forward
     /// The program has it, unless it left the group; then only the launcher was told.
-    case forwardToStranger
+    case forwardToOutsider
 
     /// - Parameters:
     ///   - code: `si_code`; what the kernel itself sends has SI_KERNEL, what kill(2) sends at most 0.
@@ -25,7 +25,7 @@ package enum SignalRoute: Equatable, Sendable {
         let isFromKernel = code > 0
         switch signal {
         case SIGCHLD: self = isFromKernel ? .reap : .forward
-        case SIGHUP where isFromKernel: self = .forwardToStranger
+        case SIGHUP where isFromKernel: self = .forwardToOutsider
         case SIGINT, SIGQUIT, SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH:
             self = isFromKernel ? .ignore : .forward
         // Timers and limits of the launcher's own process: set by whoever became mesh-launch by exec.

@@ -41,16 +41,16 @@ enum Spawn {
     /// Starts a program that outlives the launcher, as nobody's child, and doesn't wait for it.
     ///
     /// - Parameters:
-    ///   - complaints: a file that becomes its standard error; none by default.
+    ///   - errorOutput: a file that becomes its standard error; none by default.
     ///   - standing: the limits and the priority that it gets, whatever its starter's are.
     ///   - variables: what it finds in its environment in place of the launcher's.
     static func detach(
-        _ words: [String], complaints: Int32? = nil, standing: mesh_standing, variables: [String] = []
+        _ words: [String], errorOutput: Int32? = nil, standing: mesh_standing, variables: [String] = []
     ) throws(LaunchFailure) {
         let hasStarted: Bool = ChildProcess.forkDetached(inNewSession: true) {
             let null = open("/dev/null", O_RDWR)
             for stream: Int32 in 0...1 { dup2(null, stream) }
-            dup2(complaints ?? null, 2)
+            dup2(errorOutput ?? null, 2)
             chdir("/")
             var standing = standing
             mesh_take_standing(&standing)

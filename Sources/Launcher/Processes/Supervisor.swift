@@ -20,7 +20,7 @@ import Workloads
 /// How a launch ended.
 enum Outcome {
     /// The program's wait status, with the reason where it couldn't be executed.
-    case workload(waitStatus: Int32, complaint: LaunchFailure?)
+    case workload(waitStatus: Int32, failure: LaunchFailure?)
     case failure(LaunchFailure)
     /// A signal, before there was a program to give it to.
     case signal(Int32)
@@ -28,11 +28,11 @@ enum Outcome {
 
 final class Supervisor {
     /// How long a first sidecar may take until it is ready, in nanoseconds.
-    static let patience: UInt64 = 30_000_000_000
+    static let startTimeout: UInt64 = 30_000_000_000
 
     let plan: LaunchPlan
     let signals: InheritedSignals
-    let folder: InstanceFolder
+    let directory: InstanceDirectory
     let signalDescriptor: Int32
     let launcher = getpid()
     var builder: pid_t
@@ -57,11 +57,11 @@ final class Supervisor {
     /// The workload's process id on the host, once it waits to begin.
     private var workload: pid_t = 0
     private var isRunning = false
-    private var complaint: LaunchFailure?
+    private var failure: LaunchFailure?
     private var waitStatus: Int32?
     private(set) var outcome: Outcome?
     /// Children that ended before anybody said what they were.
-    private var strangers: [pid_t: Int32] = [:]
+    private var unknownChildren: [pid_t: Int32] = [:]
     /// How often the sidecar has missed the node since it began.
     private var nodeRequests = 0
     /// Nil once the launch waits for its volumes without a limit.
@@ -75,13 +75,13 @@ final class Supervisor {
     private static let tidyPause: UInt64 = 1_000_000_000
 
     init(
-        _ launched: Launched, plan: LaunchPlan, signals: InheritedSignals, folder: InstanceFolder,
+        _ launched: Launched, plan: LaunchPlan, signals: InheritedSignals, directory: InstanceDirectory,
         sidecar: SidecarSupervision, log: OutputLog?
     ) {
         self.plan = plan
         self.log = log
         self.signals = signals
-        self.folder = folder
+        self.directory = directory
         signalDescriptor = launched.signals
         builder = launched.builder
         builderChannel = launched.builderChannel
@@ -92,7 +92,7 @@ final class Supervisor {
         self.sidecar = sidecar
         ports = GatewayPorts(plan)
         refusals = RefusalNotices(plan)
-        readyBy = MonotonicTime.current().nanoseconds &+ Supervisor.patience
+        readyBy = MonotonicTime.current().nanoseconds &+ Supervisor.startTimeout
         for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
     }
 
@@ -108,7 +108,7 @@ final class Supervisor {
             polled[5].descriptor = log?.readers[0] ?? -1
             polled[6].descriptor = log?.readers[1] ?? -1
             // Whoever asks earlier waits until there is a program.
-            polled[7].descriptor = isRunning ? folder.orders.listener : -1
+            polled[7].descriptor = isRunning ? directory.orders.listener : -1
             polled[8].descriptor = runner?.process ?? -1
             polled[9].descriptor = isRunning ? ports.channel : -1
             polled[10].descriptor = docker?.watched ?? -1
@@ -158,21 +158,24 @@ final class Supervisor {
         runner?.act(at: now)
         group?.act()
         if let status = group?.outcome, outcome == nil {
-            outcome = .workload(waitStatus: status, complaint: nil)
+            outcome = .workload(waitStatus: status, failure: nil)
         }
     }
 
     /// Fails the launch, unless it may be filling a volume: that takes as long as the disk needs.
     private func handleLateStart() {
-        let after = "after \(Supervisor.patience / 1_000_000_000) s"
-        guard sidecar.isReady else { return fail("mesh-sidecar isn't ready \(after)", fix: folder.logTail()) }
-        guard plan.image?.hasKeptVolumes == true || plan.parts.contains(where: \.image.hasKeptVolumes) else {
+        let after = "after \(Supervisor.startTimeout / 1_000_000_000) s"
+        guard sidecar.isReady else {
+            return fail("mesh-sidecar isn't ready \(after)", fix: directory.logTail())
+        }
+        guard plan.image?.hasManagedVolumes == true || plan.parts.contains(where: \.image.hasManagedVolumes)
+        else {
             return fail(
                 "the program's files aren't mounted \(after)",
                 fix: "check this host's disks and network mounts")
         }
         readyBy = nil
-        StandardStreams.complain(
+        StandardStreams.printError(
             "still preparing the volumes \(after); a large new volume or a slow disk takes longer")
     }
 
@@ -202,7 +205,7 @@ final class Supervisor {
             if let socket = descriptors.first { sidecar.packetsCanBeHeld(by: socket) }
         case .initial(let process):
             initial = process
-            if let status = strangers.removeValue(forKey: process) { initialEnded(status) }
+            if let status = unknownChildren.removeValue(forKey: process) { initialEnded(status) }
         case .failed(let why): fail(why, fix: "")
         case nil: return
         }
@@ -230,7 +233,7 @@ final class Supervisor {
         case .failed(let why): fail(why, fix: "")
         case .notExecuted(let code):
             let command = plan.command[0]
-            complaint = LaunchFailure(
+            failure = LaunchFailure(
                 "can't execute \(command): \(errorText(code))",
                 fix: code == ENOENT
                     ? "its interpreter or the file itself isn't there for the workload"
@@ -289,7 +292,7 @@ final class Supervisor {
     /// - Returns: the limit that it ended by, if any.
     func finishLog(_ outcome: Outcome) -> String? {
         group?.finish()
-        let exceeded = plan.limited?.news()
+        let exceeded = plan.limited?.newKillReason()
         log?.finish(outcome, exceeded)
         return exceeded
     }
@@ -306,11 +309,13 @@ final class Supervisor {
     /// As at the launch. Of another user's node, root's, only root can start the next.
     private func startNode() {
         var status = stat()
-        guard lstat(plan.paths.nodeFolder, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else { return }
+        guard lstat(plan.paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else {
+            return
+        }
         nodeRequests += 1
         do throws(LaunchFailure) {
             // One that can't begin says why, and won't another time either.
-            if !isRunning, nodeRequests > Limits.nodeStartsMaximum, let why = NodeStart.complaint(plan.paths)
+            if !isRunning, nodeRequests > Limits.nodeStartsMaximum, let why = NodeStart.lastError(plan.paths)
             {
                 throw LaunchFailure(why, fix: "")
             }
@@ -346,7 +351,7 @@ final class Supervisor {
     func tidy(isLast: Bool = false) {
         guard tidyAt != nil else { return }
         tidyAt = nil
-        InstanceFolder.sweep(plan.paths)
+        InstanceDirectory.sweep(plan.paths)
         if !isLast { mesh_release_start_memory() }
     }
 
@@ -361,7 +366,8 @@ final class Supervisor {
             case .reap: reap()
             case _ where !isRunning || plan.configuration.isGateway: takeEarly(signal.number)
             case _
-            where signal.number == SIGTERM && signal.code == -1 && signal.value == LaunchSpeech.leaveValue:
+            where signal.number == SIGTERM && signal.code == -1
+                && signal.value == LaunchProtocolLevel.leaveValue:
                 leave()
             case let route where group != nil: passToPrograms(signal, route)
             case .ignore: continue
@@ -369,7 +375,7 @@ final class Supervisor {
                 // SI_QUEUE brings a value.
                 let value = signal.code == -1 ? Int64(signal.value) : nil
                 order(.forward(signal: signal.number, value: value))
-            case .forwardToStranger: order(.hangUp(signal: signal.number))
+            case .forwardToOutsider: order(.hangUp(signal: signal.number))
             }
         }
     }
@@ -377,7 +383,7 @@ final class Supervisor {
     /// The runner ends this instance for another one: the callers hear of it before the program does.
     private func leave() {
         guard leaveBy == nil else { return }
-        leaveBy = MonotonicTime.current().nanoseconds &+ Limits.leavingSpan.nanoseconds
+        leaveBy = MonotonicTime.current().nanoseconds &+ Limits.leavingDuration.nanoseconds
         if !sidecar.leave() { left() }
     }
 
@@ -392,14 +398,14 @@ final class Supervisor {
     }
 
     private func endGateway() {
-        if outcome == nil { outcome = .workload(waitStatus: 0, complaint: nil) }
+        if outcome == nil { outcome = .workload(waitStatus: 0, failure: nil) }
     }
 
     /// Programs in sessions of their own have nothing from the terminal, and hear of its keys here.
     private func passToPrograms(_ signal: mesh_signal, _ route: SignalRoute) {
         guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
         // kill -HUP asks programs to read their files again; a terminal that is gone asks them to end.
-        let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToStranger
+        let isLast = [SIGTERM, SIGINT, SIGQUIT].contains(signal.number) || route == .forwardToOutsider
         group?.pass(signal.number, isLast: isLast)
     }
 
@@ -420,7 +426,7 @@ final class Supervisor {
 
     /// Hands those who ask for further programs on to init, which starts them.
     private func admitOrders() {
-        while let connection = folder.orders.accept() {
+        while let connection = directory.orders.accept() {
             if initChannel >= 0 {
                 Packet.send(InitOrder.serve.encoded(), descriptors: [connection], to: initChannel)
             }
@@ -443,7 +449,7 @@ final class Supervisor {
             case initial: initialEnded(status)
             case _ where sidecar.reapedChild(child, status: WaitStatus(raw: status)): continue
             case _ where docker?.reaped(child, status: status) == true: continue
-            default: strangers[child] = status
+            default: unknownChildren[child] = status
             }
         }
     }
@@ -460,7 +466,7 @@ final class Supervisor {
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",
-            fix: "its log says:" + folder.logTail())
+            fix: "its log says:" + directory.logTail())
     }
 
     private func initialEnded(_ status: Int32) {
@@ -470,7 +476,7 @@ final class Supervisor {
         }
         guard outcome == nil else { return }
         // Killed from outside, it took the program with it by the same signal.
-        outcome = .workload(waitStatus: waitStatus ?? status, complaint: complaint)
+        outcome = .workload(waitStatus: waitStatus ?? status, failure: failure)
     }
 
     /// The first failure is the one that counts.

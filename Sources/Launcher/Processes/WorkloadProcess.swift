@@ -20,7 +20,7 @@ struct WorkloadProcess {
                 try checked(mesh_drop_capabilities(), "can't give up capabilities")
                 try checked(mesh_set_no_new_privileges(), "can't give up new privileges")
             }
-            try enterWorkingFolder()
+            try enterWorkingDirectory()
             try plan.image?.rights.take(streams: [0, 1, 2] + plan.output)
         } catch {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
@@ -69,22 +69,23 @@ struct WorkloadProcess {
         return count == 1
     }
 
-    /// A working folder under a mask, or under the host's /proc, would be a way past it: the process still
+    /// A working directory under a mask, or under the host's /proc, would be a way past it: the process still
     /// stands in what lies below. So it walks in again, by name.
-    private func enterWorkingFolder() throws(LaunchFailure) {
-        guard let folder = plan.workingFolder else { return }
+    private func enterWorkingDirectory() throws(LaunchFailure) {
+        guard let directory = plan.workingDirectory else { return }
         guard plan.image == nil else {
-            try checked(chdir(folder.terminated), "can't begin in the directory \(folder) of the image") {
+            try checked(chdir(directory.terminated), "can't begin in the directory \(directory) of the image")
+            {
                 _ in
                 "name another by the key `folder`"
             }
             return
         }
-        let name = folder.description
+        let name = directory.description
         let isHidden = plan.masks.hides(name) || MountSetup.replaced.contains { MaskPlan.holds($0, name) }
-        guard chdir(folder.terminated) < 0, isHidden else { return }
+        guard chdir(directory.terminated) < 0, isHidden else { return }
         throw LaunchFailure(
-            "the working directory \(folder) is hidden from the workload",
+            "the working directory \(directory) is hidden from the workload",
             fix: "start it from another directory")
     }
 

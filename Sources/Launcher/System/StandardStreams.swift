@@ -2,7 +2,7 @@ import Glibc
 
 enum StandardStreams {
     /// The launcher's own word, on standard error.
-    static func complain(_ text: String) {
+    static func printError(_ text: String) {
         write(Array("mesh-launch: \(text)\n".utf8), to: 2)
     }
 

@@ -1,6 +1,6 @@
-// From files and folders to the workloads that they want.
+// From files and directories to the workloads that they want.
 //
-// A file is known by its content: `mesh: 1`, or a [Service]; a Procfile by its name alone. In a folder only those are looked
+// A file is known by its content: `mesh: 1`, or a [Service]; a Procfile by its name alone. In a directory only those are looked
 // at whose names promise one of these.
 
 import Applications
@@ -17,7 +17,7 @@ import Workloads
 
 struct AppliedFiles {
     private(set) var workloads: [AppliedWorkload] = []
-    /// Files of a folder that hold no workload, and look as if they might.
+    /// Files of a directory that hold no workload, and look as if they might.
     private(set) var skipped: [String] = []
     /// The compose project among them, where there is one.
     private(set) var compose: AppliedCompose?
@@ -34,25 +34,26 @@ struct AppliedFiles {
     /// Reads all of them; one that is wrong, and nothing is applied.
     ///
     /// - Parameters:
-    ///   - paths: without any, the compose project that the current folder is in.
-    ///   - place: where kept specs lie.
+    ///   - paths: without any, the compose project that the current directory is in.
+    ///   - directories: where kept specs lie.
     ///   - runsCommands: whether the commands of secrets run.
     init(
         _ paths: [String], trustDomain: String?, options: ComposeOptions? = nil,
-        place: MeshPaths = .current(), runsCommands: Bool = false
+        directories: MeshPaths = .current(), runsCommands: Bool = false
     ) throws {
         self.trustDomain = trustDomain
         searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
-        var (composed, grouped) = ([String](), [String]())
-        for path in try ComposeFolder.named(paths, options?.value).map(UnitSearch.path) {
+        var composed = [String]()
+        var grouped = [String]()
+        for path in try ComposeDirectory.named(paths, options?.value).map(UnitSearch.path) {
             if let (template, unit) = AppliedFiles.template(of: path) {
                 try add(template, as: unit)
                 continue
             }
             let real = try AppliedFiles.realPath(path)
-            guard FileStatus(real)?.isFolder == true else {
+            guard FileStatus(real)?.isDirectory == true else {
                 let bytes = try ConfigurationCompiler.content(real, atMost: Limits.composeFileBytesMaximum)
-                if ComposeFolder.isOne(bytes, path: real) {
+                if ComposeDirectory.isOne(bytes, path: real) {
                     composed.append(real)
                 } else if AppliedManifests.isOne(bytes) {
                     grouped.append(real)
@@ -63,12 +64,12 @@ struct AppliedFiles {
             }
             let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
             // A Procfile is for hosts without containers, and says the same.
-            let project = FileStatus(real + "/Procfile") == nil ? ComposeFolder.project(in: real) : nil
+            let project = FileStatus(real + "/Procfile") == nil ? ComposeDirectory.project(in: real) : nil
             if let project { composed.append(project) }
             for name in entries(of: real) where AppliedFiles.isPromising(name) {
-                if project != nil, ComposeFolder.isNamed(name) { continue }
+                if project != nil, ComposeDirectory.isNamed(name) { continue }
                 let file = "\(real)/\(name)"
-                guard FileStatus(file)?.isFolder == false else { continue }
+                guard FileStatus(file)?.isDirectory == false else { continue }
                 if AppliedManifests.isOne(path: file) {
                     grouped.append(file)
                 } else {
@@ -76,7 +77,7 @@ struct AppliedFiles {
                 }
             }
             guard workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1) > before else {
-                throw Complaint(
+                throw CommandError(
                     "the directory \(path) has no file that names a workload",
                     fix: "name a file, or begin one with \"mesh: 1\"", exitCode: 2)
             }
@@ -84,14 +85,16 @@ struct AppliedFiles {
         for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
-                composed, (options ?? ComposeOptions.parse([])).value, trustDomain: trustDomain, place: place,
+                composed, (options ?? ComposeOptions.parse([])).value, trustDomain: trustDomain,
+                directories: directories,
                 runsCommands: runsCommands)
             take(project.workloads)
             compose = project
         }
         if !grouped.isEmpty {
             let found = try AppliedManifests(
-                grouped, namespace: options?.projectName ?? "default", trustDomain: trustDomain, place: place)
+                grouped, namespace: options?.projectName ?? "default", trustDomain: trustDomain,
+                directories: directories)
             take(found.workloads)
             manifests = found
         }
@@ -101,7 +104,7 @@ struct AppliedFiles {
     private mutating func take(_ found: [AppliedWorkload]) {
         workloads += found.map { workload in
             var workload = workload
-            workload.spec.surroundings = AppliedFiles.surroundings()
+            workload.spec.inheritedEnvironment = AppliedFiles.inheritedEnvironment()
             return workload
         }
     }
@@ -127,14 +130,14 @@ struct AppliedFiles {
     /// - Parameters:
     ///   - source: what the file is called, where its content has another name.
     ///   - name: what its user has called it.
-    ///   - isFound: whether it was found in a folder, and may be anything.
+    ///   - isFound: whether it was found in a directory, and may be anything.
     private mutating func add(
         _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
     ) throws {
         var bytes = try ConfigurationCompiler.content(path)
-        // Its keys are readable. Other encrypted files of a folder need no key.
+        // Its keys are readable. Other encrypted files of a directory need no key.
         if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
-        let folder = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
+        let directory = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
         if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
             !isFound || bytes.contains("mesh:".utf8)
         {
@@ -143,26 +146,28 @@ struct AppliedFiles {
         let isOurs = AppliedFiles.isOurs(bytes)
         let found: [AppliedWorkload]
         if !isOurs,
-            let others = try AppliedPrograms(path: source, name: name, folder: folder.isEmpty ? "/" : folder)
-                .read(bytes)
+            let others = try AppliedPrograms(
+                path: source, name: name, directory: directory.isEmpty ? "/" : directory
+            )
+            .read(bytes)
         {
             found = others
         } else if isOurs || !isFound {
-            found = [try workload(bytes, source, folder.isEmpty ? "/" : folder)]
+            found = [try workload(bytes, source, directory.isEmpty ? "/" : directory)]
         } else {
             skipped.append(path)
             return
         }
         for var workload in found {
             try refuseMissing(workload)
-            workload.spec.surroundings = AppliedFiles.surroundings()
+            workload.spec.inheritedEnvironment = AppliedFiles.inheritedEnvironment()
             workloads.append(workload)
         }
     }
 
     private mutating func add(alerts bytes: [UInt8], of source: String) throws {
         if let other = alerts?.source, other != source {
-            throw Complaint(
+            throw CommandError(
                 "\(other) and \(source) both have alerts", fix: "put all receivers into one file", exitCode: 2
             )
         }
@@ -178,9 +183,9 @@ struct AppliedFiles {
         return first?.hasPrefix("mesh:") == true && ConfigurationKind(bytes) == .workload
     }
 
-    private func workload(_ bytes: [UInt8], _ path: String, _ folder: String) throws -> AppliedWorkload {
+    private func workload(_ bytes: [UInt8], _ path: String, _ directory: String) throws -> AppliedWorkload {
         guard ConfigurationKind(bytes) != .policy else {
-            throw Complaint("\(path) is a policy", fix: "use mesh policy apply \(path)", exitCode: 2)
+            throw CommandError("\(path) is a policy", fix: "use mesh policy apply \(path)", exitCode: 2)
         }
         let compiled = try ConfigurationCompiler.compile(bytes, file: path, trustDomain: trustDomain)
         guard
@@ -195,58 +200,59 @@ struct AppliedFiles {
                         fix: "add \"command: [PROGRAM, ARGUMENT]\"")
                 ])
         }
-        var workload = AppliedWorkload(compiled.configuration, source: path, folder: folder)
+        var workload = AppliedWorkload(compiled.configuration, source: path, directory: directory)
         workload.notes = compiled.notes
         workload.isUnchecked = compiled.keys.contains("health") && compiled.configuration.health == nil
         return workload
     }
 
-    private func refuseMissing(_ workload: AppliedWorkload) throws(Complaint) {
+    private func refuseMissing(_ workload: AppliedWorkload) throws(CommandError) {
         // What an image has, its launch will see.
         guard workload.configuration.image.name.isEmpty else { return }
         for program in workload.configuration.programs where !program.hasImage {
-            let folder = program.folder ?? ""
+            let directory = program.directory ?? ""
             try refuseMissing(
                 program.command,
-                in: folder.hasPrefix("/") ? folder : "\(workload.spec.folder)/\(folder)", of: workload)
+                in: directory.hasPrefix("/") ? directory : "\(workload.spec.directory)/\(directory)",
+                of: workload)
         }
         let words = workload.configuration.command
-        if !words.isEmpty { try refuseMissing(words, in: workload.spec.folder, of: workload) }
+        if !words.isEmpty { try refuseMissing(words, in: workload.spec.directory, of: workload) }
     }
 
     private func refuseMissing(
-        _ words: [String], in folder: String, of workload: AppliedWorkload
-    ) throws(Complaint) {
+        _ words: [String], in directory: String, of workload: AppliedWorkload
+    ) throws(CommandError) {
         // Behind the holder of a program that goes into the background stands the program itself.
         let program = words.count > 3 && words[1...2] == ["hold", "--"] ? words[3] : words[0]
-        guard ProgramSearch.find(program, folder: folder, searchPath: searchPath) == nil else { return }
-        throw Complaint(
+        guard ProgramSearch.find(program, directory: directory, searchPath: searchPath) == nil else { return }
+        throw CommandError(
             "\(workload.spec.source): the program \(program) isn't "
                 + (program.contains("/") ? "there" : "on the PATH, which is \(searchPath)"),
             fix: "install it, or correct its name", exitCode: 2)
     }
 
     /// By which a program finds others, and speaks to its user.
-    private static func surroundings() -> [String] {
+    private static func inheritedEnvironment() -> [String] {
         ["PATH", "LANG", "LC_ALL", "TZ"].compactMap { (name: String) -> String? in
             getenv(name).map { "\(name)=\(String(cString: $0))" }
         }
     }
 
-    private func refuseTwins() throws(Complaint) {
+    private func refuseTwins() throws(CommandError) {
         var sources: [WorkloadName: String] = [:]
         for workload in workloads {
             let name = workload.spec.workload
             if let other = sources.updateValue(workload.spec.source, forKey: name) {
-                throw Complaint(
+                throw CommandError(
                     "\(other) and \(workload.spec.source) both name the workload \(name)",
                     fix: "give one of them another name or namespace", exitCode: 2)
             }
         }
     }
 
-    mutating func takeImages(in paths: MeshPaths, pulls: Bool, isAnew: Bool) throws(Complaint) {
-        try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isAnew: isAnew)
+    mutating func takeImages(in paths: MeshPaths, pulls: Bool, isFresh: Bool) throws(CommandError) {
+        try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isFresh: isFresh)
         SharedVolumes.complete(&workloads, in: paths)
     }
 
@@ -270,9 +276,10 @@ struct AppliedFiles {
         ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
     }
 
-    private static func realPath(_ path: String) throws(Complaint) -> String {
+    private static func realPath(_ path: String) throws(CommandError) -> String {
         guard let real = realpath(path, nil) else {
-            throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name", exitCode: 2)
+            throw CommandError(
+                "\(path) can't be read: \(errorText(errno))", fix: "check its name", exitCode: 2)
         }
         defer { free(real) }
         return String(cString: real)

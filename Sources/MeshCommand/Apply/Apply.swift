@@ -7,7 +7,7 @@ import HostSupport
 import Images
 import Workloads
 
-struct Apply: Verb {
+struct Apply: Command {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Run the workloads of files, and keep them running.",
         discussion: """
@@ -51,45 +51,46 @@ struct Apply: Verb {
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let trustDomain = domain.trustDomain
-        let paths = options.place.paths
+        let paths = options.directories.paths
         var applied = try AppliedFiles(
-            files, trustDomain: trustDomain, options: compose, place: paths, runsCommands: true)
+            files, trustDomain: trustDomain, options: compose, directories: paths, runsCommands: true)
         try applied.compose?.refuse()
         if case let problems = ReservedNamespace.problems(of: applied.workloads),
             let file = problems.first?.file
         {
             throw ConfigurationFailure(file: file, problems: problems)
         }
-        try applied.compose?.refuseStrangers(in: paths)
-        try applied.alerts?.refuse(options.place.value, isTrial: diff)
+        try applied.compose?.refuseOutsiders(in: paths)
+        try applied.alerts?.refuse(options.directories.value, isDryRun: diff)
         try OwnedNames.refuse(
-            AppliedPlaces.complete(applied.workloads, on: host), options.place.value, isTrial: diff)
+            AppliedPlacement.complete(applied.workloads, on: host), options.directories.value, isDryRun: diff)
         if !diff {
-            try ComposeNeeds(paths: paths, isAnew: pull, buildsAnew: build).complete(applied.workloads)
+            try ComposeNeeds(paths: paths, isFresh: pull, rebuilds: build).complete(applied.workloads)
         }
-        try applied.manifests?.prepare(in: paths, isTrial: diff)
-        try applied.takeImages(in: paths, pulls: !diff, isAnew: pull)
+        try applied.manifests?.prepare(in: paths, isDryRun: diff)
+        try applied.takeImages(in: paths, pulls: !diff, isFresh: pull)
         applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         let workloads = try AppliedSites.complete(
-            AppliedPlaces.complete(applied.workloads, on: host), options.place.value)
+            AppliedPlacement.complete(applied.workloads, on: host), options.directories.value)
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
         let deployment = try Deployment(
-            workloads, options.place.value, trustDomain: trustDomain, isTrial: diff,
-            hasGuests: invitation != nil)
+            workloads, options.directories.value, trustDomain: trustDomain, isDryRun: diff,
+            hasPendingInvites: invitation != nil)
         // Before these services start, which may call the others at once.
-        let linking = try applied.compose?.networks.tell(options.place.value, isTrial: diff) ?? []
+        let linking = try applied.compose?.networks.tell(options.directories.value, isDryRun: diff) ?? []
         var outcomes = ManagedOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
         if !diff { try AppliedSites.report(workloads, paths, &outcomes) }
-        let alertNotes = try applied.alerts?.carryOut(options.place.value, isTrial: diff, &outcomes) ?? []
+        let alertNotes =
+            try applied.alerts?.carryOut(options.directories.value, isDryRun: diff, &outcomes) ?? []
         // Images of versions before the last are of no more use.
         if !diff, pull || build { try? ImageStore(paths: paths).clean() }
         let advice =
             !diff && invitation == nil && (deployment.isNew || applied.alerts != nil)
-            ? Comeback().advice : nil
+            ? StartAtBoot().advice : nil
         var answer = outcomes.answer(json: options.json)
         answer.warning =
             (invitation?.warning ?? "") + Apply.notes(applied)
@@ -105,8 +106,8 @@ struct Apply: Verb {
         return answer
     }
 
-    private static func invite(_ guests: Int, _ options: ReportOptions) throws -> Answer {
-        let words = ["--managers", "--hosts", "\(guests)"] + options.place.arguments
+    private static func invite(_ guests: Int, _ options: ReportOptions) throws -> CommandOutput {
+        let words = ["--managers", "--hosts", "\(guests)"] + options.directories.arguments
         return try Invite.parse(words).answer()
     }
 

@@ -8,8 +8,8 @@ import Primitives
 import Workloads
 
 struct BundleContent {
-    private let place: PlaceOptions
-    private var paths: MeshPaths { place.paths }
+    private let directories: DirectoryOptions
+    private var paths: MeshPaths { directories.paths }
     private(set) var files: [(name: String, text: String)] = []
     private(set) var redacted = 0
 
@@ -18,13 +18,13 @@ struct BundleContent {
     /// Records of ended flows.
     private static let endedFlows = 500
 
-    init(_ place: PlaceOptions) { self.place = place }
+    init(_ directories: DirectoryOptions) { self.directories = directories }
 
     mutating func gather() throws {
         add("versions.txt", BundleContent.versions)
         addAnswer("check.txt", of: Check.self, [])
         addAnswer("status.txt", of: Status.self, [])
-        addAnswer("node-status.json", of: NodeStatusVerb.self, ["--json"])
+        addAnswer("node-status.json", of: NodeStatusCommand.self, ["--json"])
         addAnswer("trust.json", of: TrustShow.self, ["--json"])
         addAnswer(
             "flows-ended.json", of: Flows.self,
@@ -46,7 +46,7 @@ struct BundleContent {
     // MARK: Parts
 
     private mutating func add(_ instance: Instance) {
-        let folder = "instances/" + instance.shortID + "/"
+        let directory = "instances/" + instance.shortID + "/"
         let paths = ["config", "status", "flows", "metrics"]
         let answers = AdminClient.ask(paths.map { (instance.socket, .get("/" + $0)) })
         for (name, answer) in zip(paths, answers) {
@@ -58,12 +58,13 @@ struct BundleContent {
                     text = clean
                     redacted += count
                 }
-                add(folder + name + (name == "metrics" ? ".txt" : ".json"), text)
-            case .failure(let failure): add(folder + name + ".failed", "the sidecar \(failure.description)\n")
+                add(directory + name + (name == "metrics" ? ".txt" : ".json"), text)
+            case .failure(let failure):
+                add(directory + name + ".failed", "the sidecar \(failure.description)\n")
             }
         }
         for log in [MeshPaths.sidecarLogName, MeshPaths.stackLogName] {
-            addFile(folder + log, instance.folder + "/" + log)
+            addFile(directory + log, instance.directory + "/" + log)
         }
     }
 
@@ -72,12 +73,13 @@ struct BundleContent {
         add(name, text)
     }
 
-    private mutating func addAnswer<V: Verb>(_ name: String, of verb: V.Type, _ arguments: [String]) {
+    private mutating func addAnswer<V: Command>(_ name: String, of subcommand: V.Type, _ arguments: [String])
+    {
         var place: [String] = []
-        if let folder = self.place.runtimeFolder { place += ["--runtime-dir", folder] }
-        if let folder = self.place.stateFolder { place += ["--state-dir", folder] }
+        if let directory = self.directories.runtimeDirectory { place += ["--runtime-dir", directory] }
+        if let directory = self.directories.stateDirectory { place += ["--state-dir", directory] }
         do {
-            let answer = try verb.parse(arguments + place).answer()
+            let answer = try subcommand.parse(arguments + place).answer()
             add(name, answer.text + answer.warning)
         } catch {
             add(name, "\(error)\n")

@@ -5,7 +5,7 @@ import HostSupport
 import Sites
 import Volumes
 
-struct Check: Verb {
+struct Check: Command {
     static let configuration = CommandConfiguration(
         commandName: "check",
         abstract:
@@ -17,13 +17,13 @@ struct Check: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         var findings = NamespaceChecks.findings(NamespaceProbe.run())
         findings += HostChecks.findings()
         findings += UserChecks.findings()
         if let limits = HostLimits.survey() { findings.append(limits.finding) }
-        findings += PlaceChecks.findings(paths)
+        findings += DirectoryChecks.findings(paths)
         findings += ReachChecks.findings(paths)
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
@@ -39,9 +39,9 @@ struct Check: Verb {
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {
             let list = JSON.list(findings.map(\.json))
-            return Answer(text: "\(JSON.object(["findings": list]))\n", exitCode: exitCode)
+            return CommandOutput(text: "\(JSON.object(["findings": list]))\n", exitCode: exitCode)
         }
-        return Answer(text: Check.text(findings), exitCode: exitCode)
+        return CommandOutput(text: Check.text(findings), exitCode: exitCode)
     }
 
     private static func text(_ findings: [Finding]) -> String {

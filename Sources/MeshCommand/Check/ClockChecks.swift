@@ -12,7 +12,7 @@ enum ClockChecks {
 
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.nodeConfigurationFile) != nil else { return [] }
-        return findings((try? NodeQuestion.hosts(paths)) ?? [], paths)
+        return findings((try? NodeQuery.hosts(paths)) ?? [], paths)
     }
 
     static func findings(_ hosts: [KnownHost], _ paths: MeshPaths) -> [Finding] {
@@ -23,16 +23,17 @@ enum ClockChecks {
     /// - Parameter certifiedAt: the beginning of this host's certificate. Before it, the node can't talk to any other.
     static func findings(_ hosts: [KnownHost], certifiedAt: WallTime?, at now: WallTime) -> [Finding] {
         if let certifiedAt, now < certifiedAt {
-            let span = Amount.span(seconds: Int(certifiedAt.seconds - now.seconds))
+            let duration = Amount.duration(seconds: Int(certifiedAt.seconds - now.seconds))
             return [
                 .bad(
-                    "clocks", "this host's clock is at least \(span) behind: its certificate hasn't begun",
+                    "clocks",
+                    "this host's clock is at least \(duration) behind: its certificate hasn't begun",
                     fix: fix)
             ]
         }
         return hosts.filter { $0.clockAhead != 0 }.map { host in
             let text =
-                "the clock of \(host.name) is \(Amount.span(seconds: Int(clamping: host.clockAhead.magnitude))) "
+                "the clock of \(host.name) is \(Amount.duration(seconds: Int(clamping: host.clockAhead.magnitude))) "
                 + "\(host.clockAhead < 0 ? "behind" : "ahead of") this host's"
             return host.clockAhead.magnitude * 1_000 > Limits.peerClockSkew.milliseconds
                 ? .bad("clocks", text + ", so the two may refuse each other's certificates", fix: fix)

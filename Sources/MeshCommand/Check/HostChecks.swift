@@ -9,7 +9,7 @@ enum HostChecks {
         [kernel(), seccomp(), clock(WallClock.now()), descriptors(), lockedMemory(), programs()]
     }
 
-    /// Without it every process but the userland stack runs, less well closed in.
+    /// Without it every process but the user-space stack runs, less well closed in.
     private static func seccomp() -> Finding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(
@@ -89,15 +89,15 @@ enum HostChecks {
         let path = realpath("/proc/self/exe", nil)
         defer { free(path) }
         let own = path.map { String(cString: $0) } ?? ""
-        let folder = own.lastIndex(of: "/").map { String(own[..<$0]) } ?? "/"
+        let directory = own.lastIndex(of: "/").map { String(own[..<$0]) } ?? "/"
         let missing = ["mesh-launch", "mesh-sidecar", "mesh-node"].filter {
-            access("\(folder)/\($0)", X_OK) != 0
+            access("\(directory)/\($0)", X_OK) != 0
         }
         guard missing.isEmpty else {
             return .bad(
-                "programs", "\(missing.joined(separator: ", ")) can't be found in \(folder)",
+                "programs", "\(missing.joined(separator: ", ")) can't be found in \(directory)",
                 fix: "install mesh with make install")
         }
-        return .ok("programs", "all in \(folder)")
+        return .ok("programs", "all in \(directory)")
     }
 }

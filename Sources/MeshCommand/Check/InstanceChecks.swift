@@ -7,7 +7,7 @@ import Workloads
 
 enum InstanceChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
-        do throws(Complaint) {
+        do throws(CommandError) {
             let instances = try Instance.all(in: paths)
             if instances.isEmpty { return [.ok("workloads", "none runs")] }
             return instances.flatMap { [certificate($0), peers($0)] + state($0) }
@@ -22,11 +22,12 @@ enum InstanceChecks {
         if case .failure(let failure) = instance.status {
             return .bad(
                 subject, "its sidecar \(failure.description)",
-                fix: "see \(instance.folder)/\(MeshPaths.sidecarLogName)")
+                fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)")
         }
         guard let left = instance.certificateSecondsLeft else {
             return .bad(
-                subject, "it has no certificate", fix: "see \(instance.folder)/\(MeshPaths.sidecarLogName)")
+                subject, "it has no certificate", fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)"
+            )
         }
         let end = instance.report["certificate"]["not_after"].text ?? ""
         guard left > 0 else {
@@ -39,11 +40,12 @@ enum InstanceChecks {
             let reason = certificate["renewal_problem"].text.map { ": \($0)" } ?? ""
             return .bad(
                 subject,
-                "its certificate ends in \(Amount.span(seconds: left)) and should have been renewed\(reason)",
+                "its certificate ends in \(Amount.duration(seconds: left)) and should have been renewed\(reason)",
                 fix: "check the issuer (mesh node status, and the node's log)")
         }
         guard instance.report["ready"].bool == true else {
-            return .note(subject, "not ready yet", fix: "see \(instance.folder)/\(MeshPaths.sidecarLogName)")
+            return .note(
+                subject, "not ready yet", fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)")
         }
         return .ok(subject, "ready, certificate until \(end)")
     }

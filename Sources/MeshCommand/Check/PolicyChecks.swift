@@ -9,7 +9,7 @@ import Workloads
 
 enum PolicyChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
-        do throws(Complaint) {
+        do throws(CommandError) {
             let held = try HeldPolicy.all(paths)
             let instances = try Instance.all(in: paths)
             let standing = held.standing
@@ -44,7 +44,7 @@ enum PolicyChecks {
     /// The key, where this host has one.
     private static func key(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.policyKeyFile) != nil else { return [] }
-        do throws(Complaint) {
+        do throws(CommandError) {
             let key = try PolicyKey.installed(paths)
             let end = Int(key.certificate.notAfter.seconds)
             let text = "certified until \(WallClock.rfc3339(end))"

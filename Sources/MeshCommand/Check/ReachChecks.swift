@@ -16,7 +16,7 @@ enum ReachChecks {
 
     /// Of a node that runs, and meets others.
     static func status(_ paths: MeshPaths) -> NodeStatus? {
-        guard FileStatus(paths.nodeConfigurationFile) != nil, let client = try? NodeQuestion(paths) else {
+        guard FileStatus(paths.nodeConfigurationFile) != nil, let client = try? NodeQuery(paths) else {
             return nil
         }
         client.send(.status)

@@ -7,7 +7,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct ConfigCheck: Verb {
+struct ConfigCheck: Command {
     static let configuration = CommandConfiguration(
         commandName: "check", abstract: "Check a config file, and print each error with its fix.",
         discussion: """
@@ -22,15 +22,15 @@ struct ConfigCheck: Verb {
 
     @Flag(help: "Answer in JSON.") var json = false
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         do throws(ConfigurationFailure) {
             let (what, notes) = try check()
-            guard !json else { return Answer(text: "\(report([], notes))\n") }
+            guard !json else { return CommandOutput(text: "\(report([], notes))\n") }
             let lines = notes.map { Table.visible("\(source.file):\($0.line): note: \($0.error)") + "\n" }
-            return Answer(text: lines.joined() + "\(source.file): \(what)\n")
+            return CommandOutput(text: lines.joined() + "\(source.file): \(what)\n")
         } catch {
             guard json else { throw error }
-            return Answer(text: "\(report(error.problems, []))\n", exitCode: 2)
+            return CommandOutput(text: "\(report(error.problems, []))\n", exitCode: 2)
         }
     }
 

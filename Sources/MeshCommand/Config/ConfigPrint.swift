@@ -25,7 +25,7 @@ struct ConfigPrint: ParsableCommand {
             let bytes = try FileContent.standardInput(atMost: Limits.configurationBytesMaximum)
             return try WorkloadConfiguration(canonical: bytes)
         } catch let error as CBORError {
-            throw Complaint(
+            throw CommandError(
                 "standard input isn't a configuration's canonical form (\(error))",
                 fix: "pipe the output of \"mesh config compile FILE\" into it", exitCode: 2)
         }

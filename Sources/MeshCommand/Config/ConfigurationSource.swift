@@ -15,7 +15,7 @@ struct DomainOption: ParsableArguments {
     var trustDomain: String? { given ?? TrustFiles.ownDomain(.current()) }
 }
 
-/// The config file that a verb is given.
+/// The config file that a command is given.
 struct ConfigurationSource: ParsableArguments {
     @Argument(help: "The config file; or -, for standard input.")
     var file: String

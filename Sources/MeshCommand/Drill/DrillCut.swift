@@ -5,13 +5,13 @@ import Primitives
 import SidecarLogic
 import Workloads
 
-struct DrillNoun: ParsableCommand {
+struct DrillCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drill", abstract: "Measure the mesh's guarantees on canary flows.",
         subcommands: [DrillCut.self])
 }
 
-struct DrillCut: Verb {
+struct DrillCut: Command {
     static let configuration = CommandConfiguration(
         commandName: "cut",
         abstract: "Measure how long a withdrawn permission takes to cut its flows, on a sidecar that works.",
@@ -39,12 +39,12 @@ struct DrillCut: Verb {
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         var drill = DrillReport(workload: workload)
         // One after the other: sidecars of one host would measure each other.
-        for instance in try Instance.named(workload, in: options.place.paths) {
+        for instance in try Instance.named(workload, in: options.directories.paths) {
             let answers = AdminClient.ask(
-                [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], patience: DrillCut.patience)
+                [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], timeout: DrillCut.timeout)
             switch answers[0] {
             case .success(let answer) where answer.isOK: drill.add(answer.json ?? .null)
             case .success(let answer): throw failure(instance, answer.text)
@@ -52,20 +52,20 @@ struct DrillCut: Verb {
             }
         }
         guard let figures = DrillFigures(drill.samples) else {
-            throw Complaint("no cut was measured", fix: "see the sidecar's log")
+            throw CommandError("no cut was measured", fix: "see the sidecar's log")
         }
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(drill.json(figures))\n" : drill.text(figures),
             exitCode: drill.isClean ? 0 : 1)
     }
 
     /// A step of a drill has five seconds; a round has five steps, and there are few rounds.
-    private static let patience = 120_000
+    private static let timeout = 120_000
 
-    private func failure(_ instance: Instance, _ what: String) -> Complaint {
-        Complaint(
+    private func failure(_ instance: Instance, _ what: String) -> CommandError {
+        CommandError(
             "the drill on \(instance.workload) (\(instance.label)) failed: \(what)",
-            fix: "see \(instance.folder)/\(MeshPaths.sidecarLogName)")
+            fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)")
     }
 }
 

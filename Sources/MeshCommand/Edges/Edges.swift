@@ -2,7 +2,7 @@ import ArgumentParser
 import HostSupport
 import Inspection
 
-struct Edges: Verb {
+struct Edges: Command {
     static let configuration = CommandConfiguration(
         commandName: "edges",
         abstract: "Show the graph of connections: callers, callees, ports, flows, bytes, refusals.",
@@ -40,7 +40,7 @@ struct Edges: Verb {
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let format: EdgesReport.Format =
             switch form {
             case .dot: .dot
@@ -48,7 +48,7 @@ struct Edges: Verb {
             case nil: options.json ? .json : .table
             }
         return try EdgesReport.answer(
-            about: subject.workload, hosts: hosts.value, recordDirectories: records.folders, as: format,
-            options.place.paths)
+            about: subject.workload, hosts: hosts.value, recordDirectories: records.directories, as: format,
+            options.directories.paths)
     }
 }

@@ -8,49 +8,50 @@ struct DockerClient {
     private let command: [String]
 
     /// Fails unless the engine answers.
-    init(_ line: String) throws(Complaint) {
+    init(_ line: String) throws(CommandError) {
         command = Spelling.words(line)
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
-        guard let program = command.first, ProgramSearch.find(program, folder: ".", searchPath: path) != nil
+        guard let program = command.first,
+            ProgramSearch.find(program, directory: ".", searchPath: path) != nil
         else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(command.first ?? "")\" isn't installed, so nothing was changed",
                 fix: "install docker, or name its program by --docker")
         }
         let run = try ToolRun.run(command + ["version"])
         guard run.hasSucceeded else {
-            throw Complaint(
-                "docker doesn't answer, so nothing was changed: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "docker doesn't answer, so nothing was changed: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "start its engine; where it takes root, add --docker 'sudo docker'")
         }
     }
 
     /// - Returns: the lines of its output.
     @discardableResult
-    func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(Complaint) -> [String] {
+    func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(CommandError) -> [String] {
         let run = try ToolRun.run(command + words, through: pipe)
         guard run.hasSucceeded else {
-            throw Complaint(
-                "docker \(words[0]) has failed: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "docker \(words[0]) has failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "mend that, and repeat the command")
         }
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
     }
 
     /// Runs docker on the output of another program, without a file between them. Both have to succeed.
-    func feed(_ words: [String], from source: Source) throws(Complaint) {
-        let pipe = ToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(Complaint) in
+    func feed(_ words: [String], from source: Source) throws(CommandError) {
+        let pipe = ToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
             try run(words, through: ToolRun.Pipe(STDIN_FILENO) { DockerClient.pass(output, to: $0) })
         }
         let read: ToolRun
         switch source {
         case .files(let options):
-            read = try InsideRun.run(["tar", "--create", "--numeric-owner"] + options, through: pipe)
+            read = try UserNamespaceRun.run(["tar", "--create", "--numeric-owner"] + options, through: pipe)
         case .docker(let words): read = try ToolRun.run(command + words, through: pipe)
         }
         guard read.hasSucceeded else {
-            throw Complaint(
-                "the files can't be read: \(ImageTrouble.lastWords(read.complaints))",
+            throw CommandError(
+                "the files can't be read: \(ImageToolErrors.lastOutput(read.errorOutput))",
                 fix: "mend that, and repeat the command")
         }
     }

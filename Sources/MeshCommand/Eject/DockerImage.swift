@@ -25,12 +25,12 @@ struct DockerImage {
         return try? store.bring(source, as: name, takesName: store.image(name) == nil)
     }
 
-    /// - Parameter scratch: an empty folder for two small files, which is left empty.
+    /// - Parameter scratch: an empty directory for two small files, which is left empty.
     func load(_ image: StoredImage, by docker: DockerClient, scratch: String, _ paths: MeshPaths)
-        throws(Complaint)
+        throws(CommandError)
     {
-        var layout = "\(paths.imageLayoutsFolder)/\(image.hash)"
-        let converted = "\(paths.comingImagesFolder)/\(getpid()).gzip"
+        var layout = "\(paths.imageLayoutsDirectory)/\(image.hash)"
+        let converted = "\(paths.comingImagesDirectory)/\(getpid()).gzip"
         defer {
             for path in [converted] + entries(of: scratch).map({ "\(scratch)/\($0)" }) {
                 _ = try? removeTree(path)
@@ -38,7 +38,7 @@ struct DockerImage {
         }
         // Docker reads zstd from version 23 on.
         if try ImageDocument(in: layout).hasZstdLayers {
-            try ImageSource(place: "oci:\(layout):image", title: image.title).copy(
+            try ImageSource(reference: "oci:\(layout):image", title: image.title).copy(
                 into: converted, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
             layout = converted
         }
@@ -69,7 +69,9 @@ struct DockerImage {
     private static func completed(_ configuration: JSON, _ image: StoredImage) -> JSON {
         var config = configuration["config"]
         if let check = image.healthCheck, case .command(let words) = check.test {
-            func time(_ span: MonotonicTime.Span) -> JSON { .number(Int(clamping: span.nanoseconds)) }
+            func time(_ duration: MonotonicTime.Duration) -> JSON {
+                .number(Int(clamping: duration.nanoseconds))
+            }
             config = config.adding([
                 "Healthcheck": .object([
                     "Test": .list((["CMD"] + words).map(JSON.text)), "Interval": time(check.interval),

@@ -24,17 +24,17 @@ struct DockerVolumes {
 
     private var ownLabel: String { "mesh.eject=\(project)" }
 
-    private func volumes(labelled label: String? = nil) throws(Complaint) -> [String] {
+    private func volumes(labelled label: String? = nil) throws(CommandError) -> [String] {
         try docker.run(["volume", "ls", "--quiet"] + (label.map { ["--filter", "label=\($0)"] } ?? []))
     }
 
-    private func containers(_ filters: String...) throws(Complaint) -> [String] {
+    private func containers(_ filters: String...) throws(CommandError) -> [String] {
         try docker.run(["ps", "--all", "--format", "{{.Names}}"] + filters.flatMap { ["--filter", $0] })
     }
 
     // MARK: Looking
 
-    func state(of volume: EjectedVolume) throws(Complaint) -> State {
+    func state(of volume: EjectedVolume) throws(CommandError) -> State {
         let all = try volumes()
         guard all.contains(volume.name), !all.contains(DockerVolumes.unfinished + volume.name) else {
             return .missing
@@ -43,64 +43,65 @@ struct DockerVolumes {
         return try volumes(labelled: try contentLabel(of: volume)).contains(volume.name) ? .current : .other
     }
 
-    private func contentLabel(of volume: EjectedVolume) throws(Complaint) -> String {
+    private func contentLabel(of volume: EjectedVolume) throws(CommandError) -> String {
         let script = "cd \"$1\" && find . -printf '%P %y %s %T@ %m %U:%G\\0' | LC_ALL=C sort -z | sha256sum"
-        let run = try InsideRun.run(["sh", "-c", script, "sh", volume.folder])
+        let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
-            throw Complaint(
-                "\(volume.title) can't be read: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "\(volume.title) can't be read: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "see mesh volume list")
         }
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
     }
 
     /// Fails where docker would use another volume than the copy, or wouldn't give up the one that it has.
-    func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(Complaint) {
+    func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         var users = isReplaced ? try containers("volume=\(volume.name)") : []
         if let mount = volume.unnamed { users += try containers(of: mount) }
         let own = try containers("label=\(ownLabel)") + containers(placeholderFilter)
         if let user = users.first(where: { !own.contains($0) }) {
-            throw Complaint(
+            throw CommandError(
                 "docker's container \(user) is in the way of \(volume.title)",
                 fix: "remove it by docker compose down, without --volumes")
         }
         let kind = ["volume", "inspect", "--format", "{{.Driver}} {{len .Options}}", volume.name]
         guard isReplaced, try docker.run(kind) != ["local 0"] else { return }
-        throw Complaint(
+        throw CommandError(
             "docker's volume \(volume.name) has a driver or options, which a copy would lack",
             fix: "fill it from a file of mesh volume backup \(volume.title), or give the volume another name")
     }
 
     // MARK: Copying
 
-    func copy(_ volume: EjectedVolume) throws(Complaint) {
+    func copy(_ volume: EjectedVolume) throws(CommandError) {
         let labels = volume.key.map { ["project=\(project)", "volume=\($0)"] } ?? []
         try fill(
             volume.name,
             labels: labels.map { DockerVolumes.composeLabel + $0 } + [try contentLabel(of: volume)],
             from: .files([
                 "--format=posix", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux",
-                "--transform=s,^\\.,volume,S", "--directory", volume.folder, ".",
+                "--transform=s,^\\.,volume,S", "--directory", volume.directory, ".",
             ]))
     }
 
     /// Gives the files of docker's volume another name.
-    func setAside(_ name: String, as other: String) throws(Complaint) {
+    func setAside(_ name: String, as other: String) throws(CommandError) {
         try fill(
             other, labels: [], from: .docker(["cp", try holder(of: name, labels: []) + ":/volume", "-"]))
         try remove(name)
     }
 
-    func remove(_ name: String) throws(Complaint) {
+    func remove(_ name: String) throws(CommandError) {
         for container in try containers("volume=\(name)", placeholderFilter) {
             try docker.run(["rm", container])
         }
         try docker.run(["volume", "rm", name])
     }
 
-    private func fill(_ name: String, labels: [String], from source: DockerClient.Source) throws(Complaint) {
+    private func fill(_ name: String, labels: [String], from source: DockerClient.Source) throws(CommandError)
+    {
         guard try !volumes().contains(name) else {
-            throw Complaint("docker has made a volume \(name) meanwhile", fix: "repeat the command")
+            throw CommandError("docker has made a volume \(name) meanwhile", fix: "repeat the command")
         }
         try docker.run(["volume", "create", "--label", ownLabel, DockerVolumes.unfinished + name])
         // Unpacked anywhere but at the root, links that lead upwards would be refused.
@@ -110,7 +111,7 @@ struct DockerVolumes {
     }
 
     /// A container without a program that has the volume at `/volume`, and makes it if need be.
-    private func holder(of name: String, labels: [String]) throws(Complaint) -> String {
+    private func holder(of name: String, labels: [String]) throws(CommandError) -> String {
         if try docker.run(["images", "--quiet", DockerVolumes.emptyImage]).isEmpty {
             try docker.feed(
                 ["import", "-", DockerVolumes.emptyImage], from: .files(["--files-from", "/dev/null"]))
@@ -125,7 +126,7 @@ struct DockerVolumes {
     }
 
     /// Removes the helpers and the half copies of this run, and of one that was killed.
-    func clean() throws(Complaint) {
+    func clean() throws(CommandError) {
         for container in try containers("label=\(ownLabel)") { try docker.run(["rm", container]) }
         for mark in try volumes(labelled: ownLabel) where mark.hasPrefix(DockerVolumes.unfinished) {
             try docker.run([
@@ -141,7 +142,7 @@ struct DockerVolumes {
 
     private var placeholderFilter: String { "label=\(DockerVolumes.composeLabel)config-hash=mesh-eject" }
 
-    private func containers(of mount: EjectedVolume.Mount) throws(Complaint) -> [String] {
+    private func containers(of mount: EjectedVolume.Mount) throws(CommandError) -> [String] {
         let label = "label=" + DockerVolumes.composeLabel
         return try containers(
             "\(label)project=\(project)", "\(label)service=\(mount.service)",
@@ -149,7 +150,7 @@ struct DockerVolumes {
     }
 
     /// docker compose finds such volumes only at the container that it replaces. So each instance gets one that never runs.
-    func addPlaceholders(for volumes: [EjectedVolume]) throws(Complaint) {
+    func addPlaceholders(for volumes: [EjectedVolume]) throws(CommandError) {
         for first in volumes.compactMap(\.unnamed) {
             guard try containers(of: first).isEmpty else { continue }
             var words = ["create", "--name", "\(project)-\(first.service)-\(first.instance)"]

@@ -18,7 +18,7 @@ import Primitives
 import Volumes
 import Workloads
 
-struct Eject: Verb {
+struct Eject: Command {
     static let configuration = CommandConfiguration(
         commandName: "eject", abstract: "Stop a compose project, and hand its volumes and images to docker.",
         discussion: """
@@ -49,14 +49,15 @@ struct Eject: Verb {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
-        let applied = try AppliedFiles(files, trustDomain: domain.trustDomain, options: compose, place: paths)
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
+        let applied = try AppliedFiles(
+            files, trustDomain: domain.trustDomain, options: compose, directories: paths)
         guard let file = applied.compose else {
-            throw Complaint("none of these is a compose file", fix: "name one", exitCode: 2)
+            throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
         }
-        try file.refuseStrangers(in: paths)
-        let project = try EjectedProject(file, options.place, isLocal: local)
+        try file.refuseOutsiders(in: paths)
+        let project = try EjectedProject(file, options.directories, isLocal: local)
         var ejection = Ejection(
             project, to: try DockerClient(docker), paths, replaces: replace, isDry: dryRun)
         try ejection.carryOut()
@@ -69,12 +70,12 @@ struct Eject: Verb {
                 "project": .text(project.name), "done": .bool(!dryRun), "steps": .list(steps),
                 "notes": .list(notes.map(JSON.text)), "next": .text(next(file)),
             ])
-            return Answer(text: "\(facts)\n")
+            return CommandOutput(text: "\(facts)\n")
         }
         let lines =
             ejection.steps.map { "\($0.name): \($0.outcome)" } + notes.map { "note: \($0)" }
             + [dryRun ? "Nothing was changed." : "Next: \(next(file))"]
-        return Answer(text: lines.map { Table.visible($0) + "\n" }.joined())
+        return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined())
     }
 
     /// The same project in the words of docker compose.
@@ -82,8 +83,8 @@ struct Eject: Verb {
         let named = files + compose.file
         let isFound =
             compose.file.isEmpty && named.count <= 1
-            && ComposeFolder.project(in: file.plan.project.folder) == file.source
-        var words = isFound && !named.isEmpty ? ["--project-directory", file.plan.project.folder] : []
+            && ComposeDirectory.project(in: file.plan.project.directory) == file.source
+        var words = isFound && !named.isEmpty ? ["--project-directory", file.plan.project.directory] : []
         if !isFound { words += named.flatMap { ["-f", $0] } }
         if compose.projectName != nil { words += ["-p", file.plan.project.dockerName] }
         words +=
@@ -109,7 +110,10 @@ private struct Ejection {
 
     init(_ project: EjectedProject, to docker: DockerClient, _ paths: MeshPaths, replaces: Bool, isDry: Bool)
     {
-        (self.project, self.paths, self.replaces, self.isDry) = (project, paths, replaces, isDry)
+        self.project = project
+        self.paths = paths
+        self.replaces = replaces
+        self.isDry = isDry
         engine = DockerVolumes(docker: docker, project: project.name)
     }
 
@@ -131,7 +135,7 @@ private struct Ejection {
                 continue
             }
             guard state == .missing || replaces else {
-                throw Complaint(
+                throw CommandError(
                     "docker has a volume \(volume.name), which may hold other data than \(volume.title)",
                     fix: "--replace keeps it under another name, and copies mesh's in its place")
             }
@@ -147,16 +151,16 @@ private struct Ejection {
             for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
             if !isDry { try engine.addPlaceholders(for: project.volumes) }
         } catch {
-            throw goBack(after: Complaint(error))
+            throw goBack(after: CommandError(error))
         }
     }
 
-    private static func lock(_ folder: String) throws(Complaint) -> Int32 {
-        try KeyFiles.makeFolder(FilePath.folder(of: folder))
-        try KeyFiles.makeFolder(folder)
-        let file = Glibc.open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    private static func lock(_ directory: String) throws(CommandError) -> Int32 {
+        try KeyFiles.makeDirectory(FilePath.directory(of: directory))
+        try KeyFiles.makeDirectory(directory)
+        let file = Glibc.open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else {
-            throw Complaint("another mesh eject runs on this host", fix: "wait for its end")
+            throw CommandError("another mesh eject runs on this host", fix: "wait for its end")
         }
         return file
     }
@@ -185,7 +189,7 @@ private struct Ejection {
         guard !isDry, !VolumeWriters(of: project.volumes.map(\.title), in: paths).launches.isEmpty else {
             return
         }
-        throw Complaint(
+        throw CommandError(
             "another program still writes to the project's volumes, such as one of mesh run",
             fix: "end it first: mesh status shows it")
     }
@@ -201,7 +205,7 @@ private struct Ejection {
         }
     }
 
-    private mutating func copy(_ volume: EjectedVolume, isReplaced: Bool) throws(Complaint) {
+    private mutating func copy(_ volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         if isReplaced {
             let other = "\(volume.name).before-\(WallClock.rfc3339(WallClock.now()).filter(\.isNumber))"
             if !isDry { try engine.setAside(volume.name, as: other) }
@@ -215,7 +219,7 @@ private struct Ejection {
     }
 
     /// The copies would grow old once the services run again, and docker compose would start on a part of the data.
-    private func goBack(after failure: Complaint) -> Complaint {
+    private func goBack(after failure: CommandError) -> CommandError {
         var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome)" }
         do {
             try engine.clean()
@@ -223,7 +227,7 @@ private struct Ejection {
         } catch { facts.append("docker may have parts of the volumes") }
         do {
             for (hosts, names) in project.running {
-                for name in names.flatMap({ [$0, $0.door] }) {
+                for name in names.flatMap({ [$0, $0.portRelay] }) {
                     guard case .run(let spec, true, let turn)? = try hosts.order(of: name)?.subject else {
                         continue
                     }
@@ -232,6 +236,6 @@ private struct Ejection {
             }
             if !project.running.isEmpty { facts.append("the services go on in mesh") }
         } catch { facts.append("mesh apply starts the services again") }
-        return Complaint(([failure.what] + facts).joined(separator: "; "), fix: failure.fix)
+        return CommandError(([failure.what] + facts).joined(separator: "; "), fix: failure.fix)
     }
 }

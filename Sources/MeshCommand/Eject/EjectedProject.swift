@@ -23,7 +23,7 @@ struct EjectedVolume {
     }
 
     let title: String
-    let folder: String
+    let directory: String
     /// Docker's.
     let name: String
     /// Below `volumes:`, where docker compose would have made it.
@@ -48,11 +48,12 @@ struct EjectedProject {
     private var groups: [VolumeGroup] = []
 
     /// - Parameter isLocal: volumes of other hosts stay there.
-    init(_ compose: AppliedCompose, _ place: PlaceOptions, isLocal: Bool) throws {
-        (plan, name, paths, self.isLocal) = (
-            compose.plan, compose.plan.project.dockerName, place.paths, isLocal
-        )
-        if let runner = try RunnerClient.ofKept(place.value) {
+    init(_ compose: AppliedCompose, _ directories: DirectoryOptions, isLocal: Bool) throws {
+        plan = compose.plan
+        name = compose.plan.project.dockerName
+        paths = directories.paths
+        self.isLocal = isLocal
+        if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
             domain = try DomainHosts(runner)
             try domain?.waitUntilHeard()
             groups = try domain?.groups() ?? []
@@ -66,7 +67,7 @@ struct EjectedProject {
         let claims = try domain?.all().map(\.hostStatus).filter { $0.host != ImageHost.ownName(paths) } ?? []
         for workload in plan.workloads {
             let id = workload.configuration.workload
-            let others = claims.filter { $0.claims.keys.contains { $0.workload == id } }.map(\.host)
+            let others = claims.filter { $0.assignments.keys.contains { $0.workload == id } }.map(\.host)
             for service in workload.services {
                 noteLosses(of: service, runningOn: others)
                 guard let image = addImage(of: service, in: id) else { continue }
@@ -75,7 +76,7 @@ struct EjectedProject {
         }
     }
 
-    private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(Complaint) {
+    private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(CommandError) {
         // Services of other profiles count, and so do those that the file has lost.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
         let names = try hosts.placed().works.filter {
@@ -83,7 +84,7 @@ struct EjectedProject {
                 && ($0.source == compose.source || known.contains($0.workload.name))
         }.map(\.workload)
         if let name = names.first(where: { !hosts.mayOperate($0) }) {
-            throw Complaint(
+            throw CommandError(
                 "this host has no operator's key for \(name)",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
@@ -98,7 +99,8 @@ struct EjectedProject {
         let title = "\(plan.namespace)/\(meshName)"
         guard !volumes.contains(where: { $0.name == name }) else { return }
         var volume = EjectedVolume(
-            title: title, folder: paths.volumeFolder(meshName, of: plan.namespace), name: name, key: key,
+            title: title, directory: paths.volumeDirectory(meshName, of: plan.namespace), name: name,
+            key: key,
             unnamed: unnamed)
         let own = ImageHost.ownName(paths) ?? ""
         if let domain, let group = groups.first(where: { $0.volumes.contains(title) && $0.home != own }) {
@@ -106,13 +108,13 @@ struct EjectedProject {
             _ = try GroupMove(group, to: own, domain)
             let hostStatus = try HostDuty.hostStatus(of: own, domain)
             guard group.candidates(among: try domain.all()).contains(own) else {
-                throw Complaint(
+                throw CommandError(
                     "\(title) is on \(group.home), and this host can't have it: "
                         + (try VolumeMove.objection(hostStatus, group, domain)),
                     fix: "type this on \(group.home), or on each of the two with --local")
             }
             volume.move = group
-        } else if FileStatus(volume.folder) == nil {
+        } else if FileStatus(volume.directory) == nil {
             return notes.append("this host has no data of \(title), so docker gets none")
         }
         volumes.append(volume)
@@ -121,7 +123,8 @@ struct EjectedProject {
     private mutating func addUnnamedVolumes(
         of service: ComposeWorkload, in workload: ComposeWorkload, _ image: DockerImage, isElsewhere: Bool
     ) throws {
-        let (owner, mounts) = (service.configuration.workload, service.configuration.image.volumes)
+        let owner = service.configuration.workload
+        let mounts = service.configuration.image.volumes
         let declared =
             (image.digest.flatMap { ImageStore(paths: paths).image(image.name, digest: $0) }
             ?? ImageStore(paths: paths).image(image.name))?.volumes
@@ -144,16 +147,16 @@ struct EjectedProject {
                 continue
             }
             // Each instance has its own, among the changes to its image.
-            let changes = paths.keptChangesFolder(workload.configuration.workload)
+            let changes = paths.managedChangesDirectory(workload.configuration.workload)
             let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
-            let folders = entries(of: changes).compactMap { Int($0) }.sorted()
+            let directories = entries(of: changes).compactMap { Int($0) }.sorted()
                 .map { MeshPaths.imageVolume(at: target, in: "\(changes)/\($0)\(program)") }
                 .filter { FileStatus($0) != nil }
-            for (instance, folder) in zip(1..., folders) {
+            for (instance, directory) in zip(1..., directories) {
                 let suffix = instance == 1 ? "" : ".\(instance)"
                 volumes.append(
                     EjectedVolume(
-                        title: "\(target) of \(owner)\(suffix)", folder: folder,
+                        title: "\(target) of \(owner)\(suffix)", directory: directory,
                         name: "\(name)_\(meshName)\(suffix)",
                         unnamed: mount(instance)))
             }
@@ -203,6 +206,6 @@ struct EjectedProject {
             "find", path, "-xdev", "-maxdepth", "3", "!", "-uid", "0", "!", "-uid", "65534", "-print",
             "-quit",
         ]
-        return (try? InsideRun.run(words))?.output.isEmpty == false
+        return (try? UserNamespaceRun.run(words))?.output.isEmpty == false
     }
 }

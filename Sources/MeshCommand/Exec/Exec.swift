@@ -40,7 +40,7 @@ struct Exec: ParsableCommand {
     var program: String?
 
     @OptionGroup var hosts: ViewOptions
-    @OptionGroup var place: PlaceOptions
+    @OptionGroup var directories: DirectoryOptions
 
     @Argument(
         help: "NAME or NAMESPACE/NAME for its first instance, NAME.2, or an instance's id.",
@@ -64,10 +64,10 @@ struct Exec: ParsableCommand {
     func run() throws {
         var order = ProgramOrder(words: words)
         order.hasTerminal = tty
-        let inner = program == nil ? ProgramArgument.find(self.workload, in: place.paths) : nil
+        let inner = program == nil ? ProgramArgument.find(self.workload, in: directories.paths) : nil
         let workload = inner?.workload ?? self.workload
         order.program = inner?.program ?? program
-        order.folder = workdir.map { Array($0.utf8) }
+        order.directory = workdir.map { Array($0.utf8) }
         // Of whose terminal it is a part: what it can do, it can do inside.
         let kind = tty ? getenv("TERM").map { ["TERM=" + String(cString: $0)] } ?? [] : []
         order.environment = (kind + env).compactMap { variable in
@@ -77,18 +77,18 @@ struct Exec: ParsableCommand {
         order.environment += Exec.passedVariables()
         do {
             if interactive, tty, isatty(STDIN_FILENO) == 0 {
-                throw Complaint("standard input is no terminal", fix: "leave -t out, and keep -i")
+                throw CommandError("standard input is no terminal", fix: "leave -t out, and keep -i")
             }
-            if let target = try ProgramTarget(toEnter: workload, hosts, place.paths) {
-                try RemoteProgram.run(.exec, order, isInteractive: interactive, at: target, place.paths)
+            if let target = try ProgramTarget(toEnter: workload, hosts, directories.paths) {
+                try RemoteProgram.run(.exec, order, isInteractive: interactive, at: target, directories.paths)
             }
-            let socket = try OrdersSocket(of: workload, in: place.paths)
+            let socket = try OrdersSocket(of: workload, in: directories.paths)
             var program = try OrderedRun(order, isInteractive: interactive, at: socket)
             OrderedRun.end(try program.run())
-        } catch let complaint as Complaint {
-            throw Complaint(
-                complaint.what, fix: complaint.fix,
-                exitCode: complaint.exitCode == 1 ? OrderedRun.ownFailure : complaint.exitCode)
+        } catch let failure as CommandError {
+            throw CommandError(
+                failure.what, fix: failure.fix,
+                exitCode: failure.exitCode == 1 ? OrderedRun.ownFailure : failure.exitCode)
         }
     }
 

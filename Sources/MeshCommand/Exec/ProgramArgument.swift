@@ -9,11 +9,12 @@ enum ProgramArgument {
     /// program has.
     static func find(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
         guard
-            !Instance.folders(in: paths).contains(where: {
-                Instance(folder: $0, status: .failure(.gone), paths: paths).isCalled(text)
+            !Instance.directories(in: paths).contains(where: {
+                Instance(directory: $0, status: .failure(.gone), paths: paths).isCalled(text)
             })
         else { return nil }
-        let (name, specs) = (MeshNames.dashed(text), StoredOrders.specs(in: paths))
+        let name = MeshNames.dashed(text)
+        let specs = StoredOrders.specs(in: paths)
         guard ManagedNames.called(name, among: Array(specs.keys)).isEmpty else { return nil }
         let found = specs.flatMap { workload, spec in
             (spec.typed?.programs ?? []).filter {

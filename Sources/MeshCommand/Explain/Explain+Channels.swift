@@ -15,7 +15,7 @@ extension Explain {
     func answer(
         _ channel: String, from publisher: WorkloadName, _ own: Ends, to subscriber: WorkloadName?,
         _ instances: [Instance], _ policy: CompiledPolicy?
-    ) throws(Complaint) -> Answer {
+    ) throws(CommandError) -> CommandOutput {
         var ends: [WorkloadName: Ends] = [:]
         for name in subscriber.map({ [$0.description] }) ?? Set(instances.map(\.workload)).sorted() {
             guard let workload = try? WorkloadName(argument: name), workload != publisher else { continue }
@@ -24,7 +24,7 @@ extension Explain {
             if subscriber != nil || listens { ends[workload] = found }
         }
         guard !ends.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 subscriber == publisher
                     ? "instances of one workload hear all of its channels"
                     : "no other workload that runs here subscribes to others' channels",
@@ -42,7 +42,7 @@ extension Explain {
         // That somebody may hear it is what was asked.
         let exitCode = all.map(\.exitCode).min { Explain.rank($0) < Explain.rank($1) } ?? 1
         let json = all.count == 1 ? all[0].json : .object(["explanations": .list(all.map(\.json))])
-        return Answer(text: options.json ? "\(json)\n" : all.map(\.text).joined(), exitCode: exitCode)
+        return CommandOutput(text: options.json ? "\(json)\n" : all.map(\.text).joined(), exitCode: exitCode)
     }
 
     private static func rank(_ exitCode: Int32) -> Int { [0: 0, 1: 1][exitCode] ?? 2 }

@@ -8,7 +8,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-struct Explain: Verb {
+struct Explain: Command {
     static let configuration = CommandConfiguration(
         commandName: "explain",
         abstract: "Say whether one workload may call another, by which rule, and at which end.",
@@ -38,11 +38,11 @@ struct Explain: Verb {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let all = try Instance.all(in: options.place.paths)
+    func answer() throws -> CommandOutput {
+        let all = try Instance.all(in: options.directories.paths)
         let callers = all.filter { $0.isCalled(from) }
-        let policy = try HeldPolicy.compiled(options.place.paths)
-        var others = OtherEnds(hosts, options.place.paths, policy)
+        let policy = try HeldPolicy.compiled(options.directories.paths)
+        var others = OtherEnds(hosts, options.directories.paths, policy)
         var own = Explain.ends(callers, policy)
         if callers.isEmpty { own.known = try others.callers(from) }
         let caller = try Explain.name(
@@ -54,7 +54,7 @@ struct Explain: Verb {
             return try answer(channel, from: caller, own, to: subscriber, all, policy)
         case .outside(let host, let port):
             explanation = Explanation(
-                from: caller, own.known, outside: host, port: port, at: Explain.place(of: host))
+                from: caller, own.known, outside: host, port: port, at: Explain.scope(of: host))
             if let configuration = own.known.first?.end.configuration {
                 explanation.add(
                     notes: EgressNotes.missing(configuration, only: host).map(\.error.description))
@@ -73,16 +73,16 @@ struct Explain: Verb {
             }
         }
         if !own.known.isEmpty { explanation.add(silent: own.silent) }
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,
             warning: others.warning)
     }
 
     /// The workload that `text` means: of the instances that it names, or as it is spelled.
-    private static func name(_ text: String, _ found: [String]) throws(Complaint) -> WorkloadName {
+    private static func name(_ text: String, _ found: [String]) throws(CommandError) -> WorkloadName {
         let names = Set(found).sorted()
         guard names.count <= 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(text)\" means several workloads", fix: "use one of: \(names.joined(separator: ", "))")
         }
         return try WorkloadName(argument: names.first ?? text)
@@ -97,8 +97,8 @@ struct Explain: Verb {
         return (ends.compactMap { $0 }, silent)
     }
 
-    /// As the userland stack asks the kernel, which sends nothing for it.
-    private static func place(of host: String) -> AddressPlace {
+    /// As the user-space stack asks the kernel, which sends nothing for it.
+    private static func scope(of host: String) -> AddressScope {
         guard let address = IPv4Address(host) else { return .elsewhere }
         return switch mesh_address_place(address.number.bigEndian) {
         case Int32(MESH_PLACE_ELSEWHERE): .elsewhere

@@ -10,7 +10,7 @@ import Workloads
 /// One running instance of an end, and what it decides by.
 struct ExplainedEnd {
     var instance: String
-    var end: Rehearsal.End
+    var end: DecisionPreview.End
 }
 
 struct Explanation {
@@ -41,14 +41,14 @@ struct Explanation {
         // Every instance may be the one that calls, or is called; the first of the other end stands for
         // them all, since identity is theirs together.
         for own in callers {
-            let decision = Rehearsal.caller(
+            let decision = DecisionPreview.caller(
                 own.end, calls: callee, knownAs: callees.first?.end, port: port, at: now)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
         }
         for own in callees {
-            let decision = Rehearsal.callee(
+            let decision = DecisionPreview.callee(
                 own.end, isCalledBy: caller, knownAs: callers.first?.end, port: port, at: now)
             findings.append(
                 Finding(
@@ -68,21 +68,21 @@ struct Explanation {
         findings.append(
             Finding(
                 side: "callee", workload: own.end.configuration.workload.description, instance: own.instance,
-                decision: Rehearsal.entry(own.end, by: index, at: now)))
+                decision: DecisionPreview.entry(own.end, by: index, at: now)))
     }
 
     /// Of a flow out of the mesh, which its own end alone decides.
     ///
-    /// - Parameter place: where this host finds the address.
+    /// - Parameter scope: where this host finds the address.
     init(
         from caller: WorkloadName, _ callers: [ExplainedEnd], outside host: String, port: ServicePort,
-        at place: AddressPlace
+        at scope: AddressScope
     ) {
         self.caller = caller.description
         destination = .outside(host: host, port)
         for own in callers {
-            let decision = Rehearsal.egress(
-                own.end.configuration, host: host, port: port.port, at: place)
+            let decision = DecisionPreview.egress(
+                own.end.configuration, host: host, port: port.port, at: scope)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
@@ -103,7 +103,7 @@ struct Explanation {
             ("subscriber", subscriber, subscribers, publisher, publishers),
         ] {
             for end in own {
-                let decision = Rehearsal.channel(
+                let decision = DecisionPreview.channel(
                     channel, end.end, isPublisher: side == "publisher", with: other,
                     knownAs: others.first?.end, at: now)
                 findings.append(

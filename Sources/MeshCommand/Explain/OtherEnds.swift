@@ -15,7 +15,9 @@ struct OtherEnds {
     private(set) var warning = ""
 
     init(_ options: ViewOptions, _ paths: MeshPaths, _ policy: CompiledPolicy?) {
-        (self.options, self.paths, self.policy) = (options, paths, policy)
+        self.options = options
+        self.paths = paths
+        self.policy = policy
     }
 
     mutating func running(_ name: String) throws -> [ExplainedEnd] { ends(in: try reports(about: name)) }
@@ -33,7 +35,7 @@ struct OtherEnds {
             .filter { seen.insert($0.workload).inserted }
             .map {
                 ExplainedEnd(
-                    instance: ExplainedEnd.ended, end: Rehearsal.End(configuration: $0, standing: nil))
+                    instance: ExplainedEnd.ended, end: DecisionPreview.End(configuration: $0, standing: nil))
             }
     }
 
@@ -57,7 +59,7 @@ extension ExplainedEnd {
 
     init?(told: JSON, _ policy: CompiledPolicy?) {
         guard
-            let end = Rehearsal.End(
+            let end = DecisionPreview.End(
                 configuration: told["config"], status: told["status"],
                 subject: PolicySubjects.subject(told["leaf"]), policy: policy)
         else { return nil }

@@ -4,7 +4,7 @@ import HostClient
 import HostSupport
 import Inspection
 
-struct Flows: Verb {
+struct Flows: Command {
     static let configuration = CommandConfiguration(
         commandName: "flows",
         abstract: "Show flows: those that are open, those that ended, or each as it happens.",
@@ -48,7 +48,7 @@ struct Flows: Verb {
             if let calls {
                 calls.resume { _ in query }
                 for (host, event) in calls.events(of: calls.open, milliseconds: 200) {
-                    if case .failed(let complaint) = event { view.fail(host, complaint) }
+                    if case .failed(let failure) = event { view.fail(host, failure) }
                     if case .bytes(let bytes) = event {
                         records += JSON(parsing: bytes)?.list.map { $0.from(host) } ?? []
                     }
@@ -64,13 +64,13 @@ struct Flows: Verb {
     }
 
     private func view() throws -> DomainView {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         return try DomainView(hosts.value, paths, about: workload) {
             HostReports(paths: paths).knows(workload ?? "")
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         var view = try view()
         let reports = try view.gather(
             HostQuery(
@@ -84,7 +84,7 @@ struct Flows: Verb {
             }
         }
         return view.completing(
-            Answer(
+            CommandOutput(
                 text: text(ended ? Flow.newest(last, of: flows) : flows), exitCode: silent.isEmpty ? 0 : 1,
                 warning: silent.joined()))
     }

@@ -32,25 +32,25 @@ struct Forward: ParsableCommand {
     @OptionGroup var options: ReportOptions
 
     func run() throws {
-        guard !MeshPlace.isInsideWorkload else {
-            throw Complaint("this is inside a workload", fix: "call the other by its name, as db.mesh")
+        guard !MeshEnvironment.isInsideWorkload else {
+            throw CommandError("this is inside a workload", fix: "call the other by its name, as db.mesh")
         }
         let own =
-            try identity.map { (name) throws(Complaint) in try WorkloadName(argument: name) }
+            try identity.map { (name) throws(CommandError) in try WorkloadName(argument: name) }
             ?? Forward.user()
-        let wanted = try ports.map { (text) throws(Complaint) in
+        let wanted = try ports.map { (text) throws(CommandError) in
             try ForwardedPort(parsing: text, namespace: own.namespace)
         }
         guard !wanted.contains(where: { $0.callee == own }) else {
-            throw Complaint("\(own) can't call itself", fix: "call as another by --as NAME", exitCode: 64)
+            throw CommandError("\(own) can't call itself", fix: "call as another by --as NAME", exitCode: 64)
         }
-        let opened = try wanted.map { (port) throws(Complaint) in try OpenedPort(port) }
-        let paths = options.place.paths
+        let opened = try wanted.map { (port) throws(CommandError) in try OpenedPort(port) }
+        let paths = options.directories.paths
         let launch = try ForwardLaunch(as: own, calling: opened.map(\.forwarded), in: paths)
-        var standing: ForwardStanding
-        do throws(Complaint) {
+        var standing: ForwardStatus
+        do throws(CommandError) {
             try launch.awaitRelay()
-            standing = try ForwardStanding(own, launcher: launch.process, in: paths)
+            standing = try ForwardStatus(own, launcher: launch.process, in: paths)
             try standing.check(wanted)
             for port in opened { try launch.give(port) }
         } catch {
@@ -81,11 +81,11 @@ struct Forward: ParsableCommand {
     }
 
     /// The workload that has the name of the user who runs this.
-    static func user() throws(Complaint) -> WorkloadName {
+    static func user() throws(CommandError) -> WorkloadName {
         let name = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_name) } ?? "user-\(geteuid())"
         let label = Forward.label(name)
         guard let workload = try? WorkloadName(namespace: "default", name: label) else {
-            throw Complaint(
+            throw CommandError(
                 "the user \(name) can't be a workload's name", fix: "choose one by --as NAME", exitCode: 64)
         }
         return workload
@@ -103,7 +103,7 @@ struct Forward: ParsableCommand {
     ///
     /// - Returns: the signal; nil where the launch ended by itself.
     private static func wait(
-        _ launch: ForwardLaunch, _ standing: inout ForwardStanding, _ ports: [ForwardedPort],
+        _ launch: ForwardLaunch, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
         _ signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)
@@ -111,7 +111,7 @@ struct Forward: ParsableCommand {
         var looks = 0
         var isTold = false
         while true {
-            var polled = [signals, launch.channel, launch.complaints].map(Poll.Source.input)
+            var polled = [signals, launch.channel, launch.errorOutput].map(Poll.Source.input)
             // What comes meanwhile is told together.
             if looks > 0 { usleep(pause) }
             Poll.wait(for: &polled, milliseconds: looks > 0 ? 0 : -1)
@@ -119,7 +119,7 @@ struct Forward: ParsableCommand {
                 var signal = mesh_signal()
                 if mesh_read_signal(signals, &signal) == 0 { return signal.number }
             }
-            if polled[2].isReady { StandardError.write(launch.news()) }
+            if polled[2].isReady { StandardError.write(launch.drainStandardError()) }
             if polled[1].isReady {
                 var count = 0
                 repeat { count = recv(launch.channel, &buffer, buffer.count, 0) } while count > 0
@@ -129,14 +129,14 @@ struct Forward: ParsableCommand {
             }
             guard looks > 0 else { continue }
             looks -= 1
-            var news = standing.refusals()
-            if !news.isEmpty { isTold = true }
+            var updates = standing.refusals()
+            if !updates.isEmpty { isTold = true }
             // Connections that were cut while a permit was withdrawn are no refusals on record.
             if looks == looksMaximum / 2, !isTold, let reason = standing.reason(ports) {
-                news = "mesh: \(reason)\n"
+                updates = "mesh: \(reason)\n"
                 isTold = true
             }
-            StandardError.write(news)
+            StandardError.write(updates)
         }
     }
 

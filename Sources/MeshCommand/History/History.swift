@@ -4,7 +4,7 @@ import Inspection
 import Placement
 import Workloads
 
-struct History: Verb {
+struct History: Command {
     static let configuration = CommandConfiguration(
         commandName: "history",
         abstract:
@@ -45,12 +45,12 @@ struct History: Verb {
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let begin = try since.map { (text) throws(ValidationError) in
             String(decoding: try Logs.time(text, now: WallClock.now()), as: UTF8.self)
         }
         let report = HistoryReport(
             names: names, since: begin, kinds: kind, host: host, last: last.map { Int($0) ?? .max })
-        return try report.answer(options.place.paths, isJSON: options.json)
+        return try report.answer(options.directories.paths, isJSON: options.json)
     }
 }

@@ -25,11 +25,12 @@ struct HostRemoval {
     private var needsConfirmation = false
 
     /// - Parameter isForced: `--take-over`.
-    init(_ name: String, _ paths: MeshPaths, isForced: Bool) throws(Complaint) {
-        (self.paths, self.isForced) = (paths, isForced)
-        _ = try NodeQuestion.hosts(paths)
+    init(_ name: String, _ paths: MeshPaths, isForced: Bool) throws(CommandError) {
+        self.paths = paths
+        self.isForced = isForced
+        _ = try NodeQuery.hosts(paths)
         guard let managers = try DomainManagers(paths) else {
-            throw Complaint("no host \(name) is known here", fix: "see mesh hosts")
+            throw CommandError("no host \(name) is known here", fix: "see mesh hosts")
         }
         self.managers = managers
         // The node forgets a host once the policy revokes it, and its root may be left.
@@ -43,11 +44,11 @@ struct HostRemoval {
                 ?? keyID.map({ KnownHost(name: name.lowercased(), issuerKeyID: $0, at: KeyFiles.now()) })
         else {
             let names = managers.hosts.filter { !$0.isOwn }.map(\.name).joined(separator: ", ")
-            throw Complaint(
+            throw CommandError(
                 "no host \(name) is known here", fix: names.isEmpty ? "see mesh hosts" : "there are \(names)")
         }
         guard !host.isOwn else {
-            throw Complaint("\(host.name) is this very host", fix: "do it on one that stays")
+            throw CommandError("\(host.name) is this very host", fix: "do it on one that stays")
         }
         self.host = host
     }
@@ -58,7 +59,7 @@ struct HostRemoval {
     // MARK: The right to do it
 
     /// Sees to it that this host can sign. It takes over where the last manager is removed.
-    mutating func prepare() throws(Complaint) {
+    mutating func prepare() throws(CommandError) {
         if !managers.isManager {
             needsConfirmation = !mayTakeOver
             if needsConfirmation, try !mustTakeOver() { return }
@@ -74,22 +75,22 @@ struct HostRemoval {
     private var isOfManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
     /// A manager that this host can revoke needn't be waited for.
-    private var waits: [(host: KnownHost, left: MonotonicTime.Span)] {
+    private var waits: [(host: KnownHost, left: MonotonicTime.Duration)] {
         managers.waits(besides: hasKey ? [host.issuerKeyID] : [])
     }
 
     private var mayTakeOver: Bool { managers.isStandby && isOfManager && waits.isEmpty }
 
-    private func mustTakeOver() throws(Complaint) -> Bool {
+    private func mustTakeOver() throws(CommandError) -> Bool {
         let waits = waits
         if isForced {
             guard managers.files.bundle.isLocal else {
-                throw Complaint(
+                throw CommandError(
                     "the root of this domain is kept offline, and no host takes over from it",
                     fix: "have a policy key signed for this host: mesh trust policy-key")
             }
             if let alive = waits.first(where: \.host.isHere)?.host ?? (host.isHere ? host : nil) {
-                throw Complaint(
+                throw CommandError(
                     "\(alive.name) answers, so nothing is taken over", fix: "remove hosts on a manager")
             }
             return true
@@ -97,7 +98,7 @@ struct HostRemoval {
         guard !hasKey, managers.isStandby, isOfManager, !waits.contains(where: \.host.isHere),
             let last = waits.max(by: { $0.left < $1.left })
         else { return false }
-        throw Complaint(
+        throw CommandError(
             "\(last.host.name) has answered not long ago, and may only be restarting; nothing has changed",
             fix:
                 "repeat this command in \(last.left.milliseconds / 1000 + 1) s, or confirm it on each host now:"
@@ -136,8 +137,9 @@ struct HostRemoval {
     var doubtfulKeys: [[UInt8]] { host.keyIDs.filter(stayingKeys.contains) }
 
     /// Key ids for the policy to revoke.
-    func revokedKeys() throws(Complaint) -> [[UInt8]] {
-        let (roots, stayingKeys) = (roots, stayingKeys)
+    func revokedKeys() throws(CommandError) -> [[UInt8]] {
+        let roots = roots
+        let stayingKeys = stayingKeys
         // A manager of an earlier release doesn't announce its policy key.
         let signers = try HeldPolicy.all(paths).map(\.certificate).filter { roots.contains($0.issuerKeyID) }
         var keys = [host.issuerKeyID]
@@ -148,13 +150,15 @@ struct HostRemoval {
         return keys
     }
 
-    /// - Returns: the workloads whose orders couldn't be signed anew here.
-    func signOrdersAnew(revoking revoked: [[UInt8]]) throws -> [String] {
-        let (roots, stayingKeys, roster) = (roots, stayingKeys, managers.roster)
+    /// - Returns: the workloads whose orders couldn't be signed again here.
+    func signOrdersAgain(revoking revoked: [[UInt8]]) throws -> [String] {
+        let roots = roots
+        let stayingKeys = stayingKeys
+        let roster = managers.roster
         // Roots that were removed earlier are forgotten some day, so orders move off them where they can.
         let ownRoot = try OperatorKey.own(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isActive($0) && !roots.contains($0) } ?? false
-        return try StandingOrders.signAnew(paths) { certificate in
+        return try SignatureRenewal.signAgain(paths) { certificate in
             certificate.revocableKeyIDs.contains(where: revoked.contains)
                 || roots.contains(certificate.issuerKeyID)
                     && !stayingKeys.contains(certificate.signingKey.keyID)
@@ -166,7 +170,7 @@ struct HostRemoval {
     /// verify the one that they hold.
     ///
     /// - Returns: what the operator should know of it.
-    func endRoots(revoking revoked: [[UInt8]]) throws(Complaint) -> [String] {
+    func endRoots(revoking revoked: [[UInt8]]) throws(CommandError) -> [String] {
         let roots = roots
         guard !roots.isEmpty else {
             guard isOfManager else { return [] }
@@ -183,10 +187,10 @@ struct HostRemoval {
         try DomainManagers.spread(paths)
         guard isManager, let after = try DomainManagers(paths) else { return [] }
         let names = after.roster.managers.map(\.host).joined(separator: ", ")
-        return ["its root has ended, and the managers are \(names)", HostRemoval.comeback(host.name)]
+        return ["its root has ended, and the managers are \(names)", HostRemoval.startAtBoot(host.name)]
     }
 
-    static func comeback(_ name: String) -> String {
+    static func startAtBoot(_ name: String) -> String {
         "if \(name) still runs, it comes back by a new join token from here: mesh invite --managers, and there mesh join --leave"
     }
 

@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-struct HostsAccept: Verb {
+struct HostsAccept: Command {
     static let configuration = CommandConfiguration(
         commandName: "accept", abstract: "Confirm that another host has taken the domain over.",
         discussion: """
@@ -25,26 +25,29 @@ struct HostsAccept: Verb {
         }
     }
 
-    func answer() throws -> Answer {
-        let (name, code, paths) = (name.lowercased(), code.lowercased(), options.place.paths)
-        _ = try RunningNode(options.place.value)
+    func answer() throws -> CommandOutput {
+        let name = name.lowercased()
+        let code = code.lowercased()
+        let paths = options.directories.paths
+        _ = try RunningNode(options.directories.value)
         try IssuerLink.ask(.confirm(code: code), paths)
         // A reload has the node offer its neighbours' statements again.
-        _ = try RunningNode(options.place.value)
+        _ = try RunningNode(options.directories.value)
         var found: ManagerStatement?
         _ = DomainManagers.wait(paths, seconds: 15) { roster in
             found = roster.managers.first { $0.code == code }
             return found != nil
         }
         guard let found else {
-            throw Complaint(
+            throw CommandError(
                 "no takeover with the code \(code) has come from \(name)",
                 fix: "compare the code, and see in mesh hosts whether \(name) is connected")
         }
         try DomainManagers.spread(paths)
         guard !options.json else {
-            return Answer(text: "\(JSON.object(["host": .text(found.host), "manager": .bool(true)]))\n")
+            return CommandOutput(
+                text: "\(JSON.object(["host": .text(found.host), "manager": .bool(true)]))\n")
         }
-        return Answer(text: "\(found.host) is a manager for this host, too\n")
+        return CommandOutput(text: "\(found.host) is a manager for this host, too\n")
     }
 }

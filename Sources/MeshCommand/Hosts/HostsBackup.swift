@@ -10,7 +10,7 @@ import SystemIO
 import Volumes
 import Workloads
 
-struct HostsBackup: Verb {
+struct HostsBackup: Command {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Write this host into one encrypted file.",
         discussion: """
@@ -27,16 +27,16 @@ struct HostsBackup: Verb {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    /// Of the state folder. Other users back their own folders up, and the workloads by which a host takes part in
-    /// its domain are made anew, since they name folders of the machine.
+    /// Of the state directory. Other users back their own directories up, and the workloads by which a host takes part in
+    /// its domain are made again, since they name directories of the machine.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
         "./orders/host/*+mesh+images-*", "./replaced", "./volumes/.snapshots/backup-*",
     ]
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let label = try HostsBackup.label(paths)
         let draft = "\(file).\(getpid())"
         let sealed = try SealedFile(creating: draft, passphrase: try passphrase.read(isNew: true))
@@ -44,7 +44,7 @@ struct HostsBackup: Verb {
         try sealed.write(label.encoded())
         let groups = HostsBackup.volumesInUse(paths)
         var doubts: [String] = []
-        let broken = KeptVolume.all(in: paths).filter { FileStatus($0.folder) == nil }.map {
+        let broken = ManagedVolume.all(in: paths).filter { FileStatus($0.directory) == nil }.map {
             Table.visible("mesh: the backup lacks \($0.title), which is a link that leads nowhere") + "\n"
         }
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
@@ -52,9 +52,9 @@ struct HostsBackup: Verb {
         }
         // Each is a further archive behind the first.
         for volumes in groups {
-            let moment = VolumeMoment(of: volumes, paths)
-            let place = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
-            try pack([place, "--directory", moment.folder, "--"] + moment.members, into: sealed)
+            let moment = PointInTimeVolumes(of: volumes, paths)
+            let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
+            try pack([location, "--directory", moment.directory, "--"] + moment.members, into: sealed)
             if let doubt = moment.doubt {
                 doubts.append("a database may not start from \(volumes[0].title): \(doubt)")
             }
@@ -67,7 +67,7 @@ struct HostsBackup: Verb {
         ])
         let text =
             "host \(label.host) is in \(file), \(Amount.bytes(size)); keep it and its passphrase elsewhere"
-        return Answer(
+        return CommandOutput(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
             warning: broken.joined()
                 + doubts.map {
@@ -76,10 +76,10 @@ struct HostsBackup: Verb {
     }
 
     /// Volumes that programs write to now; those of one program are together. Linked ones count too, since the archive of
-    /// the state folder would hold only the link.
-    private static func volumesInUse(_ paths: MeshPaths) -> [[KeptVolume]] {
-        var groups: [(launches: Set<pid_t>, volumes: [KeptVolume])] = []
-        for volume in KeptVolume.all(in: paths) {
+    /// the state directory would hold only the link.
+    private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
+        var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
+        for volume in ManagedVolume.all(in: paths) {
             let launches = Set(VolumeWriters(of: [volume.title], in: paths).launches)
             guard !launches.isEmpty || volume.isLinked else { continue }
             let joined = groups.filter { !$0.launches.isDisjoint(with: launches) }
@@ -92,9 +92,9 @@ struct HostsBackup: Verb {
     /// - Returns: tar's complaints.
     @discardableResult
     private func pack(_ words: [String], into sealed: SealedFile) throws -> String {
-        let run = try InsideRun.run(
+        let run = try UserNamespaceRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
-            through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(Complaint) in
+            through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
                 while case let piece = FileBytes.read(pipe, upTo: PassphraseSeal.pieceBytesMaximum) ?? [],
                     !piece.isEmpty
                 {
@@ -103,14 +103,14 @@ struct HostsBackup: Verb {
             })
         // With 1, tar says that a file has changed meanwhile.
         guard run.hasSucceeded || run.status >> 8 == 1 else {
-            throw Complaint(
-                "\(options.place.paths.state) can't be read: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "\(options.directories.paths.state) can't be read: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "do it as the user of that directory")
         }
-        return run.complaints
+        return run.errorOutput
     }
 
-    private func words(_ paths: MeshPaths, besides volumes: [KeptVolume]) -> [String] {
+    private func words(_ paths: MeshPaths, besides volumes: [ManagedVolume]) -> [String] {
         // Open invitations stay with the original.
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
         let names =
@@ -122,16 +122,16 @@ struct HostsBackup: Verb {
             + ["--directory", paths.state, "."]
     }
 
-    private static func label(_ paths: MeshPaths) throws(Complaint) -> BackupLabel {
+    private static func label(_ paths: MeshPaths) throws(CommandError) -> BackupLabel {
         guard let files = try TrustFiles(paths) else {
-            throw Complaint(
-                "there is no trust domain in \(paths.trustFolder) yet", fix: "there is nothing to back up")
+            throw CommandError(
+                "there is no trust domain in \(paths.trustDirectory) yet", fix: "there is nothing to back up")
         }
         let isShared = paths.domain != paths.state
         guard let issuer = files.issuer, !isShared || geteuid() == 0,
             let key = DiscoveryKey(try KeyFiles.key(paths.discoveryKeyFile).withUnsafeBytes { Array($0) })
-        else { throw Complaint("this user can't read the keys of this host", fix: "do it as root") }
-        let own = (try? NodeQuestion.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
+        else { throw CommandError("this user can't read the keys of this host", fix: "do it as root") }
+        let own = (try? NodeQuery.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
         let file = paths.nodeConfigurationFile
         return BackupLabel(
             made: KeyFiles.now(),

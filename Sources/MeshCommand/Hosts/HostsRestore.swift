@@ -1,6 +1,6 @@
 // A host made again from its backup.
 //
-// The archive is unpacked into a folder of its own first. Only once its last piece has proved it whole do its parts take
+// The archive is unpacked into a directory of its own first. Only once its last piece has proved it whole do its parts take
 // the places of those that are here, which are moved aside.
 
 import ArgumentParser
@@ -14,7 +14,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct HostsRestore: Verb {
+struct HostsRestore: Command {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore a host on this machine from a file of mesh hosts backup.",
         discussion: """
@@ -29,20 +29,21 @@ struct HostsRestore: Verb {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
-        let sealed = try SealedFile(reading: file) { () throws(Complaint) in try passphrase.read(isNew: false)
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
+        let sealed = try SealedFile(reading: file) { () throws(CommandError) in
+            try passphrase.read(isNew: false)
         }
         guard let first = sealed.next() else {
-            throw Complaint(
+            throw CommandError(
                 "the passphrase doesn't open \(file)", fix: "try again; if it is right, the file is damaged")
         }
         guard let label = try? BackupLabel(canonical: first) else {
-            throw Complaint("\(file) was written by a later version", fix: "install that version of mesh")
+            throw CommandError("\(file) was written by a later version", fix: "install that version of mesh")
         }
         try refuse(label, paths)
         let draft = paths.state + "/.restoring"
-        defer { _ = try? InsideRun.removeTrees([draft]) }
+        defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
         try HostsRestore.noteRestoration(after: label, paths)
@@ -50,65 +51,65 @@ struct HostsRestore: Verb {
         notes += try HostsRestore.writeNodeFile(label, paths)
 
         // A first runner moves this user's node, and so comes before it.
-        _ = try RunnerClient.ofKept(options.place.value)
-        DomainPart.takeAgain(options.place)
-        let node = try RunningNode(options.place.value)
+        _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
+        DomainPart.takeAgain(options.directories)
+        let node = try RunningNode(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
         let isLinked = try isAlone || node.isLinked(within: 10)
         if !isAlone, let advice = NodeUnit(paths).enable() { notes.append(advice) }
-        if let advice = Comeback().enable() { notes.append(advice) }
+        if let advice = StartAtBoot().enable() { notes.append(advice) }
         return report(label, notes, isLinked: isLinked)
     }
 
-    private func refuse(_ label: BackupLabel, _ paths: MeshPaths) throws(Complaint) {
+    private func refuse(_ label: BackupLabel, _ paths: MeshPaths) throws(CommandError) {
         guard try Instance.all(in: paths).isEmpty, try RunnerClient(paths) == nil,
             !DomainHosts.couldTakePart(paths)
         else {
-            throw Complaint(
+            throw CommandError(
                 "mesh is in use here; nothing has changed",
                 fix:
                     "restore it on a machine, or as a user, that runs neither workloads nor mesh-runner, and is in no domain with others"
             )
         }
         guard label.isShared == (paths.domain != paths.state), !label.isShared || geteuid() == 0 else {
-            throw Complaint(
+            throw CommandError(
                 label.isShared
                     ? "one node served all users of \(label.host)"
                     : "\(label.host) had no node for all users, and this machine has one",
                 fix: "install mesh here in the same way, and restore it as the same user")
         }
         guard let place = try OriginalHost.place(of: label) else { return }
-        throw Complaint(
+        throw CommandError(
             "\(label.host) still runs, at \(place), and two hosts mustn't have the same keys; nothing has changed",
             fix: "switch it off first, or add this machine as a further host: mesh invite")
     }
 
-    private func unpack(_ sealed: SealedFile, into draft: String) throws(Complaint) {
-        if FileStatus(draft) != nil { _ = try InsideRun.removeTrees([draft]) }
-        try KeyFiles.makeFolder(options.place.paths.state)
-        try KeyFiles.makeFolder(draft)
+    private func unpack(_ sealed: SealedFile, into draft: String) throws(CommandError) {
+        if FileStatus(draft) != nil { _ = try UserNamespaceRun.removeTrees([draft]) }
+        try KeyFiles.makeDirectory(options.directories.paths.state)
+        try KeyFiles.makeDirectory(draft)
         let script = """
             tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='*' --ignore-zeros \
                 --no-overwrite-dir --file - --directory "$1" && sync -f "$1"
             """
-        let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(Complaint) in
+        let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
             while let piece = sealed.next() {
                 // Where tar has ended, it says why.
                 guard !piece.isEmpty, writeAll(pipe, piece) else { return }
             }
-            throw Complaint(
+            throw CommandError(
                 "\(file) is damaged, or cut short; nothing has changed", fix: "use another copy of it")
         }
-        let run = try InsideRun.run(["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
+        let run = try UserNamespaceRun.run(["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
         guard run.hasSucceeded else {
-            throw Complaint(
-                "\(file) can't be unpacked: \(ImageTrouble.lastWords(run.complaints)); nothing has changed",
-                fix: "check whether the disk of \(options.place.paths.state) has room")
+            throw CommandError(
+                "\(file) can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput)); nothing has changed",
+                fix: "check whether the disk of \(options.directories.paths.state) has room")
         }
     }
 
-    /// - Returns: the folder with what was here; nil where there was nothing.
-    private func replace(from draft: String, _ paths: MeshPaths) throws(Complaint) -> String? {
+    /// - Returns: the directory with what was here; nil where there was nothing.
+    private func replace(from draft: String, _ paths: MeshPaths) throws(CommandError) -> String? {
         // The node's user may have another number on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
@@ -118,7 +119,7 @@ struct HostsRestore: Verb {
         let names = entries(of: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
         where FileStatus("\(paths.state)/\(name)") != nil {
-            try KeyFiles.makeFolder(aside)
+            try KeyFiles.makeDirectory(aside)
             try KeyFiles.move("\(paths.state)/\(name)", "\(aside)/\(name)")
         }
         for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
@@ -128,7 +129,7 @@ struct HostsRestore: Verb {
     }
 
     /// It is later than the backup, and than the restoration that the backup has, whatever this machine's clock says.
-    private static func noteRestoration(after label: BackupLabel, _ paths: MeshPaths) throws(Complaint) {
+    private static func noteRestoration(after label: BackupLabel, _ paths: MeshPaths) throws(CommandError) {
         let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
         let former =
             OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
@@ -137,7 +138,8 @@ struct HostsRestore: Verb {
     }
 
     /// The node listens at all addresses of this machine, where it was bound to one of the original's.
-    private static func writeNodeFile(_ label: BackupLabel, _ paths: MeshPaths) throws(Complaint) -> [String]
+    private static func writeNodeFile(_ label: BackupLabel, _ paths: MeshPaths) throws(CommandError)
+        -> [String]
     {
         guard !label.nodeFile.isEmpty else { return [] }
         let file = paths.nodeConfigurationFile
@@ -158,8 +160,9 @@ struct HostsRestore: Verb {
         return old.advertise.isEmpty ? [] : ["check whether advertise in \(file) is right for this machine"]
     }
 
-    private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> Answer {
-        let (made, domain) = (WallClock.rfc3339(Int(label.made.seconds)), label.identity.bundle.trustDomain)
+    private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> CommandOutput {
+        let made = WallClock.rfc3339(Int(label.made.seconds))
+        let domain = label.identity.bundle.trustDomain
         let facts: JSON = .object([
             "host": .text(label.host), "trust_domain": .text(domain), "made": .text(made),
             "connected": .bool(isLinked),
@@ -170,7 +173,7 @@ struct HostsRestore: Verb {
         let warning =
             "mesh: no other host answers yet; if \(label.host) was removed meanwhile, or its certificate has ended, it comes"
             + " back by a new join token, and mesh join --leave\n"
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(facts)\n" : lines.map { Table.visible($0) + "\n" }.joined(),
             exitCode: isLinked ? 0 : 1, warning: isLinked ? "" : warning)
     }

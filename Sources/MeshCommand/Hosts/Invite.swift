@@ -8,7 +8,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-struct Invite: Verb {
+struct Invite: Command {
     static let configuration = CommandConfiguration(
         commandName: "invite",
         abstract: "Let another host join this one's trust domain: print a token for mesh join.",
@@ -68,25 +68,26 @@ struct Invite: Verb {
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         if cancel { return try takeBack() }
         let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
-        let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.span(ttl) }
+        let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.duration(ttl)
+        }
         guard life <= Limits.invitationLife else {
-            throw Complaint(
+            throw CommandError(
                 "a join token is valid for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
         }
         // A first runner moves this user's node, and so comes before that is asked.
-        if !patterns.isEmpty { _ = try? RunnerClient.started(options.place.value) }
-        let paths = options.place.paths
-        let listening = try ListeningPort(paths, wished: port)
-        let named = try addresses.map { (text) throws(Complaint) in
-            try HostPlaces.read(text, port: port ?? listening.port)
+        if !patterns.isEmpty { _ = try? RunnerClient.started(options.directories.value) }
+        let paths = options.directories.paths
+        let listening = try ListeningPort(paths, desired: port)
+        let named = try addresses.map { (text) throws(CommandError) in
+            try HostEndpoints.read(text, port: port ?? listening.port)
         }
         try listening.write()
-        let node = try RunningNode(options.place.value)
+        let node = try RunningNode(options.directories.value)
         try DomainManagers.refuseUnlessManager(paths)
         let secret = try Invite.secret()
         let order = HostOrder.invite(
@@ -94,28 +95,32 @@ struct Invite: Verb {
         let bundle = try Invite.open(order, paths)
         try node.expect(secret, for: life)
 
-        let places = named.isEmpty ? HostPlaces.own(port: listening.port) : named
+        let places = named.isEmpty ? HostEndpoints.own(port: listening.port) : named
         guard !places.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "this host has no address that another one could reach",
                 fix: "connect it to a network, or name one by --address")
         }
-        let code = InvitationCode(places: places, bundle: bundle, secret: secret)
+        let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
         var answer = answer(code, bundle, patterns, life)
         if !patterns.isEmpty {
-            answer.warning += Sharing.afterInvitation(options.place.value).map { Table.visible($0) + "\n" }
-                .joined()
+            answer.warning += WorkloadSharing.afterInvitation(options.directories.value).map {
+                Table.visible($0) + "\n"
+            }
+            .joined()
         }
         return answer
     }
 
     /// - Returns: the bundle that the issuer keeps for the guests, whose hash belongs into the code.
-    private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(Complaint) -> TrustBundle {
+    private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(CommandError) -> TrustBundle
+    {
         var before = try TrustFiles(paths)?.bundle
         while true {
             try IssuerLink.ask(invitation, paths)
             guard let bundle = try TrustFiles(paths)?.bundle else {
-                throw Complaint("there is no trust domain in \(paths.trustFolder)", fix: "see mesh check")
+                throw CommandError(
+                    "there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
             }
             if bundle == before { return bundle }
             before = bundle
@@ -133,41 +138,41 @@ struct Invite: Verb {
     }
 
     private func answer(
-        _ code: InvitationCode, _ bundle: TrustBundle, _ patterns: [IdentityPattern],
-        _ life: MonotonicTime.Span
-    ) -> Answer {
+        _ code: JoinToken, _ bundle: TrustBundle, _ patterns: [IdentityPattern],
+        _ life: MonotonicTime.Duration
+    ) -> CommandOutput {
         let end = WallClock.rfc3339(WallClock.now() + Int(life.milliseconds / 1000))
         if options.json {
             let facts: JSON = .object([
                 "code": .text(code.text), "expires": .text(end), "hosts": .number(hosts),
                 "trust_domain": .text(bundle.trustDomain),
-                "addresses": .list(code.places.map { .text($0.description) }),
+                "addresses": .list(code.addresses.map { .text($0.description) }),
                 "may_run": .list(patterns.map { .text($0.description) }),
             ])
-            return Answer(text: "\(facts)\n")
+            return CommandOutput(text: "\(facts)\n")
         }
         let mayRun =
             patterns.isEmpty
             ? "nothing: name workloads by --may-run '*', and make another token"
             : patterns.map(\.description).joined(separator: ", ")
         let (guests, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
-        return Answer(
+        return CommandOutput(
             text: """
                 \(guests) may join \(bundle.trustDomain) by this token, until \(end).
                 \(each) may run \(mayRun).\(rights(bundle, patterns))
-                \(each) connects to \(code.places.map(\.description).joined(separator: " or ")), by TCP.
-                \(NodeUnit(options.place.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the token:
+                \(each) connects to \(code.addresses.map(\.description).joined(separator: " or ")), by TCP.
+                \(NodeUnit(options.directories.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the token:
 
                 \(code.text)
 
                 """)
     }
 
-    private func takeBack() throws -> Answer {
-        _ = try RunningNode(options.place.value)
-        try DomainManagers.refuseUnlessManager(options.place.paths)
-        try IssuerLink.ask(.endInvitations, options.place.paths)
-        return Answer(
+    private func takeBack() throws -> CommandOutput {
+        _ = try RunningNode(options.directories.value)
+        try DomainManagers.refuseUnlessManager(options.directories.paths)
+        try IssuerLink.ask(.endInvitations, options.directories.paths)
+        return CommandOutput(
             text: options.json
                 ? "\(JSON.object(["cancelled": .bool(true)]))\n"
                 : "all earlier join tokens are cancelled\n")
@@ -175,7 +180,7 @@ struct Invite: Verb {
     private static let mayOperate =
         "\nAnd operate the domain: deploy, lock and remove hosts, also should this host be lost."
 
-    private static func secret() throws(Complaint) -> InvitationSecret {
+    private static func secret() throws(CommandError) -> InvitationSecret {
         let bytes = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }
         return InvitationSecret(bytes)!
     }

@@ -7,7 +7,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-struct Join: Verb {
+struct Join: Command {
     static let configuration = CommandConfiguration(
         commandName: "join", abstract: "Join another host's trust domain, by the token of mesh invite.",
         discussion: """
@@ -45,26 +45,26 @@ struct Join: Verb {
         }
     }
 
-    func answer() throws -> Answer {
-        let code = try TypedCode.read(words)
-        let current = try TrustFiles(options.place.paths)
-        // mesh's own workloads for this domain end with it, and begin anew in the next.
-        if leave || !code.isOfSameDomain(current) { try DomainPart.leave(options.place) }
-        var work = try JoiningWork(options.place)
+    func answer() throws -> CommandOutput {
+        let code = try JoinTokenInput.read(words)
+        let current = try TrustFiles(options.directories.paths)
+        // mesh's own workloads for this domain end with it, and begin again in the next.
+        if leave || !code.isOfSameDomain(current) { try DomainPart.leave(options.directories) }
+        var work = try JoiningWork(options.directories)
         let answer = Result { try join(code, current, &work) }
-        DomainPart.takeAgain(options.place)
+        DomainPart.takeAgain(options.directories)
         StandardError.write(work.resume(hasJoined: (try? answer.get()) != nil))
         return try answer.get()
     }
 
-    private func join(_ code: InvitationCode, _ current: TrustFiles?, _ work: inout JoiningWork) throws
-        -> Answer
+    private func join(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoiningWork) throws
+        -> CommandOutput
     {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         try refuse(code, current, but: work.managed, paths)
-        let listening = try ListeningPort(paths, wished: port)
+        let listening = try ListeningPort(paths, desired: port)
 
-        try KeyFiles.makeFolder(paths.state)
+        try KeyFiles.makeDirectory(paths.state)
         if FileStatus(paths.requestedKeyFile) == nil {
             try KeyFiles.create(
                 paths.requestedKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
@@ -74,16 +74,16 @@ struct Join: Verb {
         let request = TrustRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key)
         guard case .admitted(let grant, let inviter, let isInvited) = call.answer else {
-            if case .refused(let reason) = call.answer { throw Complaint(refusal: reason) }
-            throw Complaint("the inviting host doesn't answer", fix: "try again")
+            if case .refused(let reason) = call.answer { throw CommandError(refusal: reason) }
+            throw CommandError("the inviting host doesn't answer", fix: "try again")
         }
         guard code.names(grant.bundle) else {
-            throw Complaint(
-                "the host at \(call.place) hands out another trust domain than the token names",
+            throw CommandError(
+                "the host at \(call.address) hands out another trust domain than the token names",
                 fix: "don't trust it; make a new join token on the host that you mean")
         }
         if let objection = grant.objection(to: key.publicKey, at: KeyFiles.now()) {
-            throw Complaint(
+            throw CommandError(
                 "what \(inviter) has signed can't be used: \(objection)", fix: "make a new join token")
         }
 
@@ -93,9 +93,9 @@ struct Join: Verb {
         DomainChange.endNode(paths)
         let aside = try DomainChange.moveAside(paths, current)
         try DomainChange.write(grant, secret, paths)
-        try kept.moveIn(options.place)
-        try listening.write(seeds: [call.place.description])
-        let node = try RunningNode(options.place.value)
+        try kept.moveIn(options.directories)
+        try listening.write(seeds: [call.address.description])
+        let node = try RunningNode(options.directories.value)
         let isLinked = try node.isLinked(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         let operates = isLinked && grant.issuer.names.contains(.everything) && Join.hasKeys(paths, within: 4)
@@ -105,7 +105,8 @@ struct Join: Verb {
                 roster.managers.contains { $0.hostKeyID == key.publicKey.keyID }
             }
         let outcome = JoinReport(
-            grant: grant, inviter: inviter, place: call.place, port: listening.port, former: current?.bundle,
+            grant: grant, inviter: inviter, address: call.address, port: listening.port,
+            former: current?.bundle,
             aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates,
             manages: manages, unit: NodeUnit(paths))
         return options.json ? outcome.json : outcome.text
@@ -113,20 +114,20 @@ struct Join: Verb {
 
     /// What can be said before anything is dialled.
     private func refuse(
-        _ code: InvitationCode, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
-    ) throws(Complaint) {
+        _ code: JoinToken, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
+    ) throws(CommandError) {
         guard let current else { return }
         let domain = current.bundle.trustDomain
         guard leave || !code.names(current.bundle) else {
-            throw Complaint(
+            throw CommandError(
                 "this host is in \(domain) already, as \(current.issuer?.identity?.description ?? "?")",
                 fix:
                     "there is nothing to do, unless it was removed there (then: mesh join --leave); the token is"
                     + " still good for another host")
         }
-        let hasGuests = FileStatus(paths.hostsFile).map { $0.size > 3 } ?? false
-        guard leave || (current.hasRootKey && !hasGuests) else {
-            throw Complaint(
+        let hasPendingInvites = FileStatus(paths.hostsFile).map { $0.size > 3 } ?? false
+        guard leave || (current.hasRootKey && !hasPendingInvites) else {
+            throw CommandError(
                 "this host is in \(domain) with other hosts, and the token is of another domain or older than its managers",
                 fix: "stay in it, or leave it: mesh join --leave")
         }
@@ -134,7 +135,7 @@ struct Join: Verb {
             !managed.map(\.description).contains($0)
         }
         guard running.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "\(running.joined(separator: ", ")) \(running.count == 1 ? "runs" : "run") here, under"
                     + " identities of \(domain)",
                 fix:
@@ -162,7 +163,7 @@ struct Join: Verb {
 private struct JoinReport {
     let grant: TrustGrant
     let inviter: String
-    let place: InvitationCode.Place
+    let address: JoinToken.Address
     let port: UInt16
     let former: TrustBundle?
     let aside: String?
@@ -180,7 +181,7 @@ private struct JoinReport {
 
     private var names: [String] { grant.issuer.names.filter { $0 != .meshOwn }.map(\.description) }
 
-    var text: Answer {
+    var text: CommandOutput {
         let domain = grant.bundle.trustDomain
         var lines = ["this host is \(host) in \(domain), with \(inviter)"]
         lines.append(
@@ -218,22 +219,22 @@ private struct JoinReport {
             isLinked
             ? ""
             : "mesh: no connection with \(inviter) yet; see mesh node status, and node.log in the state directory\n"
-        return Answer(
+        return CommandOutput(
             text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: isLinked ? 0 : 1,
             warning: warning)
     }
 
-    var json: Answer {
+    var json: CommandOutput {
         let facts: JSON = .object([
             "host": .text(host), "trust_domain": .text(grant.bundle.trustDomain),
             "id": .text(grant.bundle.id.description), "inviter": .text(inviter),
-            "seed": .text(place.description), "port": .number(Int(port)),
+            "seed": .text(address.description), "port": .number(Int(port)),
             "may_run": .list(names.map(JSON.text)),
             "former_domain": former.map { .text($0.trustDomain) } ?? .null,
             "aside": aside.map { .text($0) } ?? .null, "connected": .bool(isLinked),
             "reachable": isReachable.map { .bool($0) } ?? .null, "operates": .bool(operates),
             "manager": .bool(manages),
         ])
-        return Answer(text: "\(facts)\n", exitCode: isLinked ? 0 : 1)
+        return CommandOutput(text: "\(facts)\n", exitCode: isLinked ? 0 : 1)
     }
 }

@@ -23,16 +23,18 @@ struct JoinCall {
     }
 
     private final class Attempt {
-        let place: InvitationCode.Place
+        let address: JoinToken.Address
         let endpoint: Endpoint?
         let socket: Int32
         var state: State
         var session: JoinSession?
 
-        init(_ place: InvitationCode.Place, _ endpoint: Endpoint?) {
-            (self.place, self.endpoint) = (place, endpoint)
+        init(_ address: JoinToken.Address, _ endpoint: Endpoint?) {
+            self.address = address
+            self.endpoint = endpoint
             guard let endpoint else {
-                (socket, state) = (-1, .over(.unknownName))
+                socket = -1
+                state = .over(.unknownName)
                 return
             }
             socket = Socket.connected(to: endpoint, isBlocking: false) ?? -1
@@ -45,19 +47,19 @@ struct JoinCall {
     }
 
     /// Where the answer came from.
-    let place: InvitationCode.Place
+    let address: JoinToken.Address
     let answer: JoinAnswer
 
-    init(_ code: InvitationCode, _ request: TrustRequest, signedBy key: SigningKeyPair) throws(Complaint) {
-        let attempts = code.places.flatMap { place in
-            JoinCall.endpoints(of: place).map { Attempt(place, $0) }
+    init(_ code: JoinToken, _ request: TrustRequest, signedBy key: SigningKeyPair) throws(CommandError) {
+        let attempts = code.addresses.flatMap { address in
+            JoinCall.endpoints(of: address).map { Attempt(address, $0) }
         }
         let deadline = monotonicMilliseconds() + 20_000
         // After it nobody is waited for who hasn't taken the connection.
-        let patience = monotonicMilliseconds() + 5_000
+        let timeout = monotonicMilliseconds() + 5_000
         while monotonicMilliseconds() < deadline {
             var waited = attempts.filter { if case .over = $0.state { false } else { true } }
-            if monotonicMilliseconds() > patience { waited.removeAll { $0.state == .connecting } }
+            if monotonicMilliseconds() > timeout { waited.removeAll { $0.state == .connecting } }
             guard !waited.isEmpty else { break }
             var polls = waited.map {
                 Poll.Source($0.socket, events: $0.state == .connecting ? POLLOUT : POLLIN)
@@ -65,18 +67,19 @@ struct JoinCall {
             Poll.wait(for: &polls, milliseconds: 100)
             for (attempt, found) in zip(waited, polls) where found.isReady {
                 if let answer = JoinCall.advance(attempt, code, request, key) {
-                    (place, self.answer) = (attempt.place, answer)
+                    address = attempt.address
+                    self.answer = answer
                     return
                 }
             }
         }
-        throw JoinCall.complaint(attempts, code)
+        throw JoinCall.failure(attempts, code)
     }
 
     /// Nil, once, for a name that nobody knows.
-    private static func endpoints(of place: InvitationCode.Place) -> [Endpoint?] {
-        guard case .name(let name, let port) = place else {
-            if case .endpoint(let endpoint) = place { return [endpoint] }
+    private static func endpoints(of address: JoinToken.Address) -> [Endpoint?] {
+        guard case .name(let name, let port) = address else {
+            if case .endpoint(let endpoint) = address { return [endpoint] }
             return []
         }
         let found = (try? ResolvedAddress.all(of: name, port: port))?.prefix(4).map(\.endpoint) ?? []
@@ -84,7 +87,7 @@ struct JoinCall {
     }
 
     private static func advance(
-        _ attempt: Attempt, _ code: InvitationCode, _ request: TrustRequest, _ key: SigningKeyPair
+        _ attempt: Attempt, _ code: JoinToken, _ request: TrustRequest, _ key: SigningKeyPair
     ) -> JoinAnswer? {
         do {
             if attempt.state == .connecting {
@@ -126,38 +129,38 @@ struct JoinCall {
 
     // MARK: Failure
 
-    private static func complaint(_ attempts: [Attempt], _ code: InvitationCode) -> Complaint {
+    private static func failure(_ attempts: [Attempt], _ code: JoinToken) -> CommandError {
         let outcomes = attempts.map { attempt -> (Outcome, Attempt) in
             if case .over(let outcome) = attempt.state { return (outcome, attempt) }
             return (.silent, attempt)
         }
         guard let (outcome, attempt) = outcomes.max(by: { $0.0 < $1.0 }) else {
-            return Complaint("the token names no address", fix: "make a new one: mesh invite")
+            return CommandError("the token names no address", fix: "make a new one: mesh invite")
         }
-        let places = code.places.map(\.description).joined(separator: ", ")
-        let port = attempt.place.port
+        let addresses = code.addresses.map(\.description).joined(separator: ", ")
+        let port = attempt.address.port
         switch outcome {
         case .strange:
-            return Complaint(
-                "the host at \(attempt.place) doesn't know this token",
+            return CommandError(
+                "the host at \(attempt.address) doesn't know this token",
                 fix:
                     "it was used, or is too old, or another host has that address now: make a new join token there by"
                     + " mesh invite")
         case .refused:
-            return Complaint(
-                "nothing listens at \(attempt.place)",
+            return CommandError(
+                "nothing listens at \(attempt.address)",
                 fix:
                     "see mesh node status on the inviting host: once its node runs again, the token is good for"
                     + " the rest of its time; or a firewall refuses port \(port)/tcp on the way there")
         case .silent, .unreachable:
-            return Complaint(
-                "the inviting host doesn't answer at \(places)",
+            return CommandError(
+                "the inviting host doesn't answer at \(addresses)",
                 fix:
                     "a firewall may be between: let port \(port)/tcp in on that host, and out on this one; or"
                     + " name an address that can be reached from here: mesh invite --address")
         case .unknownName:
-            return Complaint(
-                "nobody knows the name \(attempt.place)",
+            return CommandError(
+                "nobody knows the name \(attempt.address)",
                 fix: "see this host's /etc/resolv.conf, or have the"
                     + " token made with an address: mesh invite --address")
         }

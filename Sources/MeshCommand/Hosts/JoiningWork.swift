@@ -10,14 +10,17 @@ import Volumes
 import Workloads
 
 struct JoiningWork {
-    private let place: PlaceOptions
+    private let directories: DirectoryOptions
     /// All that this host runs by orders of its own, mesh's own workloads included.
     let managed: [WorkloadName]
     private var stopped: [WorkloadName] = []
 
-    init(_ place: PlaceOptions) throws {
-        self.place = place
-        let works = try RunnerClient.ofKept(place.value).map { try DomainHosts(own: $0).placed().works } ?? []
+    init(_ directories: DirectoryOptions) throws {
+        self.directories = directories
+        let works =
+            try RunnerClient.connectIfWorkloadsExist(directories.value).map {
+                try DomainHosts(own: $0).placed().works
+            } ?? []
         managed = works.filter(\.isWanted).map(\.workload)
     }
 
@@ -29,7 +32,7 @@ struct JoiningWork {
             "mesh: ending \(list) for the change of identities; mesh restart starts any that stay stopped\n"
         )
         stopped = names
-        let own = DomainHosts(own: try RunnerClient.started(place.value))
+        let own = DomainHosts(own: try RunnerClient.started(directories.value))
         var outcomes = ManagedOutcomes()
         try OrderChange.stop.carryOut(names, own, &outcomes)
         try own.waitUntilEnded(managed)
@@ -41,9 +44,10 @@ struct JoiningWork {
         guard !stopped.isEmpty else { return "" }
         defer { stopped = [] }
         do {
-            let own = DomainHosts(own: try RunnerClient.started(place.value))
+            let own = DomainHosts(own: try RunnerClient.started(directories.value))
             let taken = try OwnedNames.ofDomain(own.runner)
-            var (outcomes, names) = (ManagedOutcomes(), [WorkloadName]())
+            var outcomes = ManagedOutcomes()
+            var names = [WorkloadName]()
             for name in stopped {
                 if let (why, fix) = try obstacle(to: name, taken, own) {
                     outcomes.fail(name, "stays stopped: \(why)", fix: fix)
@@ -55,7 +59,7 @@ struct JoiningWork {
             let answer = outcomes.answer(json: false)
             // Its orders could replace those of a domain that isn't heard yet.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
-            let notes = domain.map(Sharing.ofOwnWork) ?? []
+            let notes = domain.map(WorkloadSharing.ofOwnWork) ?? []
             return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()
         } catch {
             return Table.visible("mesh: this host's work stays stopped: \(error)") + "\n"
@@ -71,7 +75,7 @@ struct JoiningWork {
                 "mesh rm \(name) forgets this host's; its volumes stay"
             )
         }
-        if let permitted = try TrustFiles(place.paths)?.issuer?.contents.names,
+        if let permitted = try TrustFiles(directories.paths)?.issuer?.contents.names,
             !permitted.contains(where: { $0.matches(name) })
         {
             return (

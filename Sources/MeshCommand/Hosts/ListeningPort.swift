@@ -14,8 +14,8 @@ struct ListeningPort {
     /// What is to be written; nil where the file names a port already.
     private let listen: String?
 
-    /// - Parameter wished: where the config file names none; nil for the first free one.
-    init(_ paths: MeshPaths, wished: UInt16?) throws(Complaint) {
+    /// - Parameter desired: where the config file names none; nil for the first free one.
+    init(_ paths: MeshPaths, desired: UInt16?) throws(CommandError) {
         file = paths.nodeConfigurationFile
         let configuration = try NodeFile.configuration(file)
         let ports = configuration.listen.compactMap { (text: String) -> UInt16? in
@@ -23,21 +23,22 @@ struct ListeningPort {
             return host.hasPrefix("127.") || host == "::1" ? nil : port
         }
         if let port = ports.first {
-            (self.port, listen) = (port, nil)
+            self.port = port
+            listen = nil
             return
         }
-        port = wished ?? ListeningPort.firstFree
+        port = desired ?? ListeningPort.firstFree
         listen = try ListeningPort.free(port)
     }
 
     /// The usual one, or the next that no other program has: each user of a host may have a mesh.
     private static var firstFree: UInt16 {
-        let usual = InvitationCode.Place.usualPort
+        let usual = JoinToken.Address.usualPort
         return (usual..<usual + 100).first { (try? free($0)) != nil } ?? usual
     }
 
     /// The address to listen at: of both families, or of IPv4 alone where the kernel has no other.
-    static func free(_ port: UInt16) throws(Complaint) -> String {
+    static func free(_ port: UInt16) throws(CommandError) -> String {
         var code: Int32 = 0
         for (address, text) in [(IPAddress(high: 0, low: 0), "[::]"), (IPAddress(v4: 0), "0.0.0.0")] {
             code = bindable(Endpoint(address, port))
@@ -45,8 +46,8 @@ struct ListeningPort {
             if code == EADDRINUSE || code == EACCES { break }
         }
         let fix =
-            port == InvitationCode.Place.usualPort ? "name another by --port 7401" : "name another by --port"
-        throw Complaint(
+            port == JoinToken.Address.usualPort ? "name another by --port 7401" : "name another by --port"
+        throw CommandError(
             code == EADDRINUSE
                 ? "port \(port)/tcp of this host is taken by another program"
                 : "port \(port)/tcp of this host can't be listened at: \(errorText(code))", fix: fix)
@@ -59,7 +60,7 @@ struct ListeningPort {
         return 0
     }
 
-    func write(seeds: [String] = []) throws(Complaint) {
+    func write(seeds: [String] = []) throws(CommandError) {
         try NodeFile.add(listen: listen.map { [$0] } ?? [], seeds: seeds, to: file)
     }
 }

@@ -10,24 +10,24 @@ import Workloads
 
 enum NodeFile {
     /// An empty one where there is no file.
-    static func configuration(_ file: String) throws(Complaint) -> NodeConfiguration {
+    static func configuration(_ file: String) throws(CommandError) -> NodeConfiguration {
         guard FileStatus(file) != nil else { return NodeConfiguration() }
         return try read(try FileContent.read(file, atMost: Limits.configurationBytesMaximum + 1), file)
     }
 
-    private static func read(_ bytes: [UInt8], _ file: String) throws(Complaint) -> NodeConfiguration {
+    private static func read(_ bytes: [UInt8], _ file: String) throws(CommandError) -> NodeConfiguration {
         do throws(ConfigurationFailure) {
             return try NodeConfigurationCompiler.compile(bytes, file: file)
         } catch {
             let problem = error.problems.first
-            throw Complaint(
+            throw CommandError(
                 "\(file):\(problem?.line ?? 1): \(problem?.error.what ?? "it can't be read")",
                 fix: problem?.error.fix ?? "correct it", exitCode: 2)
         }
     }
 
     /// Adds what the file doesn't have yet.
-    static func add(listen: [String], seeds: [String], to file: String) throws(Complaint) {
+    static func add(listen: [String], seeds: [String], to file: String) throws(CommandError) {
         let old = try configuration(file)
         var new = old
         new.listen += listen.filter { !old.listen.contains($0) }
@@ -39,7 +39,7 @@ enum NodeFile {
         let text = changed(String(decoding: bytes, as: UTF8.self), from: old, to: new)
         // A file that isn't written as most are is its owner's to change.
         guard (try? read(Array(text.utf8), file)) == new else {
-            throw Complaint(
+            throw CommandError(
                 "\(file) is written in a way that this command can't change",
                 fix: "put these lines into it, and try again: "
                     + lists(new).map { line($0.name, $0.entries) }.joined(separator: "; "), exitCode: 2)
@@ -48,8 +48,8 @@ enum NodeFile {
     }
 
     /// It holds no secret, and a node for all users runs as a user of its own.
-    static func write(_ bytes: [UInt8], to file: String) throws(Complaint) {
-        try KeyFiles.makeFolder(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
+    static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
+        try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
         try KeyFiles.replace(file, bytes)
         chmod(file, 0o644)
     }

@@ -15,24 +15,24 @@ struct PassphraseOptions: ParsableArguments {
     static let lengthMinimum = 12
 
     /// - Parameter isNew: it is asked for twice, and mustn't be short.
-    func read(isNew: Bool) throws(Complaint) -> [UInt8] {
+    func read(isNew: Bool) throws(CommandError) -> [UInt8] {
         let passphrase: [UInt8]
         if let passphraseFile {
             passphrase = Array(
                 try FileContent.read(passphraseFile, atMost: 4096).prefix { $0 != 10 && $0 != 13 })
         } else {
             guard isatty(STDIN_FILENO) == 1 else {
-                throw Complaint(
+                throw CommandError(
                     "there is no terminal to ask for the passphrase", fix: "add --passphrase-file FILE",
                     exitCode: 64)
             }
             passphrase = PassphraseOptions.ask("Passphrase: ")
             guard !isNew || passphrase == PassphraseOptions.ask("The same again: ") else {
-                throw Complaint("the two passphrases differ", fix: "try again")
+                throw CommandError("the two passphrases differ", fix: "try again")
             }
         }
         guard passphrase.count >= (isNew ? PassphraseOptions.lengthMinimum : 1) else {
-            throw Complaint(
+            throw CommandError(
                 "the passphrase has \(passphrase.count) bytes, and protects all keys of the host",
                 fix: "use \(PassphraseOptions.lengthMinimum) or more", exitCode: 64)
         }
@@ -50,7 +50,7 @@ final class SealedFile {
     private var seal: PassphraseSeal
 
     /// Makes a new file, for its owner alone.
-    init(creating path: String, passphrase: [UInt8]) throws(Complaint) {
+    init(creating path: String, passphrase: [UInt8]) throws(CommandError) {
         let salt = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(PassphraseSeal.saltByteCount)) }
         seal = try SealedFile.seal(PassphraseSeal.header(salt: salt), passphrase)
         try KeyFiles.create(path, seal.header)
@@ -58,37 +58,39 @@ final class SealedFile {
         descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
     }
 
-    init(reading path: String, passphrase: () throws(Complaint) -> [UInt8]) throws(Complaint) {
+    init(reading path: String, passphrase: () throws(CommandError) -> [UInt8]) throws(CommandError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {
-            throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name")
+            throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its name")
         }
         do {
             let header = FileBytes.read(descriptor, upTo: PassphraseSeal.headerByteCount) ?? []
             guard PassphraseSeal.isHeader(header) else {
-                throw Complaint("\(path) is no backup of a host", fix: "name a file of mesh hosts backup")
+                throw CommandError("\(path) is no backup of a host", fix: "name a file of mesh hosts backup")
             }
             seal = try SealedFile.seal(header, try passphrase())
         } catch {
             close(descriptor)
-            throw error as? Complaint ?? Complaint("\(error)", fix: "try again")
+            throw error as? CommandError ?? CommandError("\(error)", fix: "try again")
         }
-        (self.path, self.descriptor) = (path, descriptor)
+        self.path = path
+        self.descriptor = descriptor
     }
 
     deinit { if descriptor >= 0 { close(descriptor) } }
 
-    private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(Complaint) -> PassphraseSeal {
+    private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(CommandError) -> PassphraseSeal
+    {
         guard let seal = PassphraseSeal(header: header, passphrase: passphrase) else {
-            throw Complaint("no key can be made of the passphrase", fix: "free 64 MiB of memory")
+            throw CommandError("no key can be made of the passphrase", fix: "free 64 MiB of memory")
         }
         return seal
     }
 
     /// An empty piece is the last one, and waits until all is on the disk.
-    func write(_ piece: [UInt8]) throws(Complaint) {
+    func write(_ piece: [UInt8]) throws(CommandError) {
         guard writeAll(descriptor, seal.seal(piece)), !piece.isEmpty || fsync(descriptor) == 0 else {
-            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "make room on that disk")
+            throw CommandError("\(path) can't be written: \(errorText(errno))", fix: "make room on that disk")
         }
     }
 

@@ -16,33 +16,33 @@ struct StateMigration {
     }
 
     private let paths: MeshPaths
-    private let folder: String
+    private let directory: String
     private var kept: [Kept] = []
     /// For the person at the terminal.
     private(set) var notes: [String] = []
 
     init(_ paths: MeshPaths) {
         self.paths = paths
-        folder = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
+        directory = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
     }
 
     /// Writes each state into a file, under its old domain still. A state that can't be read is told of, and stays.
-    mutating func export() throws(Complaint) {
+    mutating func export() throws(CommandError) {
         let data = paths.state + "/data"
         for namespace in entries(of: data) {
             for name in entries(of: "\(data)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
-                let slots = entries(of: paths.stateDataFolder(workload)).filter { $0.hasPrefix("slot-") }
+                let slots = entries(of: paths.stateDataDirectory(workload)).filter { $0.hasPrefix("slot-") }
                 guard !slots.isEmpty else { continue }
                 guard slots.count == 1 else {
                     tell(workload, "has \(slots.count) replicas here")
                     continue
                 }
-                try KeyFiles.makeFolder(folder)
-                let file = "\(folder)/\(namespace).\(name).export"
+                try KeyFiles.makeDirectory(directory)
+                let file = "\(directory)/\(namespace).\(name).export"
                 do {
-                    let slot = "\(paths.stateDataFolder(workload))/\(slots[0])"
-                    _ = try (StateExportVerb.parse([slot, file])).answer()
+                    let slot = "\(paths.stateDataDirectory(workload))/\(slots[0])"
+                    _ = try (StateExportCommand.parse([slot, file])).answer()
                     kept.append(Kept(workload: workload, file: file))
                 } catch { tell(workload, "can't be exported: \(error)") }
             }
@@ -50,17 +50,17 @@ struct StateMigration {
     }
 
     /// In the new domain: the old replicas are moved aside, and new ones made of the files.
-    mutating func moveIn(_ place: PlaceOptions) throws(Complaint) {
+    mutating func moveIn(_ directories: DirectoryOptions) throws(CommandError) {
         for state in kept {
-            let old = paths.stateDataFolder(state.workload)
-            let aside = "\(folder)/\(state.workload.namespace).\(state.workload.name)"
+            let old = paths.stateDataDirectory(state.workload)
+            let aside = "\(directory)/\(state.workload.namespace).\(state.workload.name)"
             guard rename(old, aside) == 0 else {
                 tell(state.workload, "can't be moved: \(errorText(errno))")
                 continue
             }
             do {
-                let words = [state.workload.description, state.file, "--adopt"] + place.arguments
-                _ = try (StateImportVerb.parse(words)).answer()
+                let words = [state.workload.description, state.file, "--adopt"] + directories.arguments
+                _ = try (StateImportCommand.parse(words)).answer()
                 notes.append("the state of \(state.workload) has come along; as it was, it is in \(aside)")
             } catch {
                 rename(aside, old)
@@ -72,7 +72,7 @@ struct StateMigration {
     private mutating func tell(_ workload: WorkloadName, _ why: String) {
         notes.append(
             "the state of \(workload) \(why). Bring it along by hand: mesh state export"
-                + " \(paths.stateDataFolder(workload))/slot-0 FILE, move that directory away, and mesh state import"
+                + " \(paths.stateDataDirectory(workload))/slot-0 FILE, move that directory away, and mesh state import"
                 + " \(workload) FILE --adopt")
     }
 }

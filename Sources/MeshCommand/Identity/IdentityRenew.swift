@@ -3,7 +3,7 @@ import Deployments
 import HostClient
 import HostSupport
 
-struct IdentityRenew: Verb {
+struct IdentityRenew: Command {
     static let configuration = CommandConfiguration(
         commandName: "renew", abstract: "Renew a workload's certificate now, with new keys.",
         discussion: """
@@ -18,8 +18,8 @@ struct IdentityRenew: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let instances = try Instance.named(workload, in: options.place.paths)
+    func answer() throws -> CommandOutput {
+        let instances = try Instance.named(workload, in: options.directories.paths)
         var outcomes = Outcomes(json: options.json)
         for (instance, result) in zip(instances, RenewalOrder.give(instances)) {
             switch result {

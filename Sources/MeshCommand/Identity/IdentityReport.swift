@@ -34,7 +34,7 @@ struct IdentityReport {
 /// The order to renew the certificate at once.
 enum RenewalOrder {
     /// How long a sidecar and its issuer may take, in milliseconds.
-    static let patience = 5_000
+    static let timeout = 5_000
 
     /// The new reports, or why there is none, in the order of the instances.
     static func give(_ instances: [Instance]) -> [Result<JSON, IdentityFailure>] {
@@ -42,7 +42,7 @@ enum RenewalOrder {
         var results: [Result<JSON, IdentityFailure>?] = orders.map { order in
             if case .failure(let failure) = order { .failure(failure) } else { nil }
         }
-        let deadline = monotonicMilliseconds() + patience
+        let deadline = monotonicMilliseconds() + timeout
         while true {
             let open = results.indices.filter { results[$0] == nil }
             if open.isEmpty { break }

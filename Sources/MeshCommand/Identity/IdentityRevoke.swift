@@ -6,7 +6,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-struct IdentityRevoke: Verb {
+struct IdentityRevoke: Command {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
         abstract: "Revoke an identity, instance or certificate permanently, and cut its flows.",
@@ -39,8 +39,8 @@ struct IdentityRevoke: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let running = try Instance.all(in: paths)
         let given = reason
         let reason = try PolicyGrammar.stated { () throws(ConfigurationError) in
@@ -65,10 +65,10 @@ struct IdentityRevoke: Verb {
 
     private func refuseUnknown(
         _ revoked: [PolicyRevocation.Subject], _ known: KnownNames
-    ) throws(Complaint) {
+    ) throws(CommandError) {
         for (text, subject) in zip(subjects, revoked) {
             guard case .identity(let name) = subject, !known.has(name) else { continue }
-            throw Complaint(
+            throw CommandError(
                 "nothing here has had the name \(name), so nothing is revoked",
                 fix: (known.suggestion(for: text) ?? "where it runs on another host,")
                     + " add --even-if-unknown to revoke it all the same", exitCode: 64)
@@ -77,7 +77,7 @@ struct IdentityRevoke: Verb {
 
     static func subject(
         _ text: String, _ running: [Instance], _ domain: String?
-    ) throws(Complaint) -> PolicyRevocation.Subject {
+    ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {
             let value = String(text.dropFirst(kind.count + 1))
             return try PolicyGrammar.stated { () throws(ConfigurationError) in
@@ -90,7 +90,7 @@ struct IdentityRevoke: Verb {
         if !text.contains("/"), !running.contains(where: { $0.workload == name }), text.count >= 4 {
             let found = running.filter { $0.id.hasPrefix(text.lowercased()) }
             guard found.count <= 1 else {
-                throw Complaint("\"\(text)\" begins several instances' ids", fix: "write more digits")
+                throw CommandError("\"\(text)\" begins several instances' ids", fix: "write more digits")
             }
             if let id = found.first.flatMap({ [UInt8](hex: $0.id) }).flatMap(InstanceID.init) {
                 return .instance(id)

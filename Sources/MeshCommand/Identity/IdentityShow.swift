@@ -3,7 +3,7 @@ import HostClient
 import HostSupport
 import Workloads
 
-struct IdentityShow: Verb {
+struct IdentityShow: Command {
     static let configuration = CommandConfiguration(
         commandName: "show",
         abstract: "Show the certificates of the workloads that run: chain, keys, life, executable.",
@@ -20,14 +20,14 @@ struct IdentityShow: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let instances = try workload.map { try Instance.named($0, in: paths) } ?? Instance.all(in: paths)
         let identities = IdentityReport.ask(instances)
         let failures = identities.compactMap { identity -> String? in
             guard case .failure(let failure) = identity.report else { return nil }
             return "mesh: \(identity.instance.workload) (\(identity.instance.label)) \(failure.text);"
-                + " see \(identity.instance.folder)/\(MeshPaths.sidecarLogName)\n"
+                + " see \(identity.instance.directory)/\(MeshPaths.sidecarLogName)\n"
         }
         let known = identities.compactMap { identity in
             (try? identity.report.get()).map { (identity.instance, $0) }
@@ -35,14 +35,14 @@ struct IdentityShow: Verb {
         let exitCode: Int32 = failures.isEmpty ? 0 : 1
         if options.json {
             let list = JSON.list(known.map(\.1))
-            return Answer(
+            return CommandOutput(
                 text: "\(JSON.object(["identities": list]))\n", exitCode: exitCode, warning: failures.joined()
             )
         }
         let text =
             workload == nil
             ? IdentityShow.table(known) : known.map { IdentityShow.facts($1) }.joined(separator: "\n")
-        return Answer(text: text, exitCode: exitCode, warning: failures.joined())
+        return CommandOutput(text: text, exitCode: exitCode, warning: failures.joined())
     }
 
     private static func table(_ known: [(Instance, JSON)]) -> String {

@@ -4,7 +4,7 @@ import HostSupport
 import Images
 import Workloads
 
-struct ImageImport: Verb {
+struct ImageImport: Command {
     static let configuration = CommandConfiguration(
         commandName: "import", abstract: "Import images from a file or directory.",
         discussion: """
@@ -16,22 +16,22 @@ struct ImageImport: Verb {
     @Argument(help: "A name in place of the image's own.") var name: String?
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let wanted = try name.map(ImageArgument.name)
-        let store = ImageStore(paths: options.place.paths)
+        let store = ImageStore(paths: options.directories.paths)
         let saved = try SavedImages(path, store)
         defer { saved.close() }
         guard wanted == nil || saved.images.count == 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\(path) holds \(saved.images.count) images, and one name is given",
                 fix: "leave the name out",
                 exitCode: 64)
         }
         var outcomes = ImageOutcomes()
         for saved in saved.images {
-            do throws(Complaint) {
+            do throws(CommandError) {
                 guard let name = wanted ?? saved.name else {
-                    throw Complaint(
+                    throw CommandError(
                         "\(path) doesn't say what its image is called", fix: "add a name behind it")
                 }
                 let image = try store.bring(saved.source, as: name)

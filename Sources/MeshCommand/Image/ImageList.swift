@@ -3,7 +3,7 @@ import HostSupport
 import Images
 import Workloads
 
-struct ImageList: Verb {
+struct ImageList: Command {
     static let configuration = CommandConfiguration(
         commandName: "list", abstract: "Show the images that are here.",
         discussion:
@@ -11,22 +11,22 @@ struct ImageList: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let images = ImageStore(paths: options.place.paths).images()
+    func answer() throws -> CommandOutput {
+        let images = ImageStore(paths: options.directories.paths).images()
         if options.json {
-            return Answer(text: "\(JSON.object(["images": .list(images.map(\.json))]))\n")
+            return CommandOutput(text: "\(JSON.object(["images": .list(images.map(\.json))]))\n")
         }
         guard !images.isEmpty else {
-            return Answer(text: "No image is here; mesh image pull NAME brings one.\n")
+            return CommandOutput(text: "No image is here; mesh image pull NAME brings one.\n")
         }
         var table = Table(["IMAGE", "DIGEST", ">SIZE", ">AGE"])
         for image in images {
             let age = WallClock.now() - Int(clamping: image.arrived / 1_000)
             table.add([
                 image.title, String(image.hash.prefix(12)), Amount.bytes(Int(clamping: image.bytes)),
-                Amount.span(seconds: max(0, age)),
+                Amount.duration(seconds: max(0, age)),
             ])
         }
-        return Answer(text: table.text)
+        return CommandOutput(text: table.text)
     }
 }

@@ -4,7 +4,7 @@ import HostSupport
 import Images
 import Workloads
 
-struct ImagePrune: Verb {
+struct ImagePrune: Command {
     static let configuration = CommandConfiguration(
         commandName: "prune", abstract: "Remove the images that no workload needs.",
         discussion: """
@@ -15,8 +15,8 @@ struct ImagePrune: Verb {
     @Flag(help: "Say which would be removed, and remove none.") var dryRun = false
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let store = ImageStore(paths: paths)
         let needed = Set(
             StoredOrders.versions(in: paths).flatMap { $0.readConfiguration()?.images ?? [] }.compactMap {
@@ -25,13 +25,13 @@ struct ImagePrune: Verb {
         let unused = store.images().filter { !needed.contains($0.name) && !store.isRunning($0) }
         var outcomes = ImageOutcomes()
         for image in unused {
-            do throws(Complaint) {
+            do throws(CommandError) {
                 if !dryRun { try store.remove(image) }
                 outcomes.add(image, dryRun ? "would be removed" : "is removed")
             } catch { outcomes.fail(image.name, error) }
         }
         if !dryRun { try store.clean() }
         guard unused.isEmpty, !options.json else { return outcomes.answer(json: options.json) }
-        return Answer(text: "No image is unused.\n")
+        return CommandOutput(text: "No image is unused.\n")
     }
 }

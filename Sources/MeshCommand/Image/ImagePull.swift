@@ -4,7 +4,7 @@ import HostSupport
 import Images
 import Workloads
 
-struct ImagePull: Verb {
+struct ImagePull: Command {
     static let configuration = CommandConfiguration(
         commandName: "pull", abstract: "Pull images from their registries.",
         discussion: """
@@ -15,22 +15,24 @@ struct ImagePull: Verb {
     @Argument(help: "NAME, NAME:TAG or NAME@DIGEST; one or several.") var names: [String]
     @Option(help: "Log in as this user, with the password from the terminal or standard input.") var login:
         String?
-    @Option(help: "The timeout, in seconds, for a registry that sends nothing.") var patience = 60
+    @Option(
+        name: .customLong("patience"), help: "The timeout, in seconds, for a registry that sends nothing.")
+    var timeout = 60
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard patience > 0 else { throw ValidationError("--patience must be 1 or more") }
+        guard timeout > 0 else { throw ValidationError("--patience must be 1 or more") }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let wanted = try names.map(ImageArgument.name)
-        let login = try login.map { (user) throws(Complaint) in try RegistryLogin(asking: user) }
-        let store = ImageStore(paths: options.place.paths)
+        let login = try login.map { (user) throws(CommandError) in try RegistryLogin(asking: user) }
+        let store = ImageStore(paths: options.directories.paths)
         var outcomes = ImageOutcomes()
         for name in wanted {
             var source = ImageSource(of: name)
-            source.patience = patience
-            do throws(Complaint) {
+            source.timeout = timeout
+            do throws(CommandError) {
                 let image = try store.bringFromAnywhere(source, as: name, login: login)
                 outcomes.add(image, "is here, \(Amount.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.full, error) }

@@ -3,7 +3,7 @@ import HostSupport
 import Images
 import Workloads
 
-struct ImageRemove: Verb {
+struct ImageRemove: Command {
     static let configuration = CommandConfiguration(
         commandName: "remove", abstract: "Remove images, and the layers that no other image needs.",
         discussion: "Exit codes: 0 they are gone; 1 one isn't here, or a workload runs it.", aliases: ["rm"])
@@ -12,11 +12,11 @@ struct ImageRemove: Verb {
     var names: [String]
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let store = ImageStore(paths: options.place.paths)
+    func answer() throws -> CommandOutput {
+        let store = ImageStore(paths: options.directories.paths)
         var outcomes = ImageOutcomes()
         for name in names {
-            do throws(Complaint) {
+            do throws(CommandError) {
                 for image in try ImageRemove.find(name, among: store.images()) {
                     try store.remove(image)
                     outcomes.add(image, "is removed")
@@ -28,14 +28,14 @@ struct ImageRemove: Verb {
     }
 
     /// A digest may stand for several names.
-    static func find(_ text: String, among images: [StoredImage]) throws(Complaint) -> [StoredImage] {
+    static func find(_ text: String, among images: [StoredImage]) throws(CommandError) -> [StoredImage] {
         let full = (try? ImageName(parsing: text))?.full
         if let image = images.first(where: { $0.name == full }) { return [image] }
         let hash = text.hasPrefix("sha256:") ? String(text.dropFirst(7)) : text
         let found = images.filter { hash.utf8.count >= 6 && $0.hash.hasPrefix(hash) }
         guard !found.isEmpty else {
             let near = Spelling.nearest(to: text, among: images.map(\.title))
-            throw Complaint(
+            throw CommandError(
                 "there is no image \(text) here",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh image list")
         }

@@ -15,7 +15,7 @@ import Images
 import Primitives
 import Workloads
 
-struct ImageUpdate: Verb {
+struct ImageUpdate: Command {
     static let configuration = CommandConfiguration(
         commandName: "update", abstract: "Move workloads to the newest images of their tags now.",
         discussion: """
@@ -29,26 +29,28 @@ struct ImageUpdate: Verb {
     @Flag(name: .customLong("once"), help: "Pass over images that were tried here before.") var isOnce = false
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        guard let runner = try RunnerClient.ofKept(options.place.value) else {
-            throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
+    func answer() throws -> CommandOutput {
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
+            throw CommandError("no workload is managed here", fix: "mesh apply FILE keeps a program running")
         }
         var scopes: [WorkloadName: DomainHosts] = [:]
         var sources: [WorkloadName: String] = [:]
         let all = [try DomainHosts(runner), DomainHosts(own: runner)].compactMap { $0 }
         for hosts in all {
-            for work in try hosts.placed().works where work.place.update.isSet {
-                (scopes[work.workload], sources[work.workload]) = (hosts, work.source)
+            for work in try hosts.placed().works where work.placement.update.isSet {
+                scopes[work.workload] = hosts
+                sources[work.workload] = work.source
             }
         }
         guard !sources.isEmpty else {
-            throw Complaint("no workload follows a tag", fix: "add update: {at: \"0 4 * * *\"} to its file")
+            throw CommandError(
+                "no workload follows a tag", fix: "add update: {at: \"0 4 * * *\"} to its file")
         }
         let names = try ManagedNames.workloads(subjects.names, among: sources)
         var outcomes = ManagedOutcomes()
         let store = ImageStore(paths: runner.paths)
         try store.holding {
-            try PrivateFolder.make(runner.paths.imageUpdatesFolder, in: runner.paths)
+            try PrivateDirectory.make(runner.paths.imageUpdatesDirectory, in: runner.paths)
             for hosts in all {
                 var round = UpdateRound(hosts: hosts, isOnce: isOnce)
                 try round.carryOut(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
@@ -63,9 +65,12 @@ private struct UpdateRound {
     let hosts: DomainHosts
     let isOnce: Bool
     /// Each tag is asked for once, so that all its workloads get the same image.
-    private var newest: [ImageName: Result<StoredImage, Complaint>] = [:]
+    private var newest: [ImageName: Result<StoredImage, CommandError>] = [:]
 
-    init(hosts: DomainHosts, isOnce: Bool) { (self.hosts, self.isOnce) = (hosts, isOnce) }
+    init(hosts: DomainHosts, isOnce: Bool) {
+        self.hosts = hosts
+        self.isOnce = isOnce
+    }
 
     private var paths: MeshPaths { hosts.runner.paths }
 
@@ -74,7 +79,7 @@ private struct UpdateRound {
         try hosts.waitUntilHeard()
         var fetched: [WorkloadName] = []
         for name in names {
-            do throws(Complaint) {
+            do throws(CommandError) {
                 try fetch(for: name)
                 fetched.append(name)
                 unlink(paths.updateFailureFile(name))
@@ -103,9 +108,9 @@ private struct UpdateRound {
         for spec in specs { try finish(spec) }
     }
 
-    private mutating func fetch(for name: WorkloadName) throws(Complaint) {
+    private mutating func fetch(for name: WorkloadName) throws(CommandError) {
         guard hosts.mayOperate(name) else {
-            throw Complaint(
+            throw CommandError(
                 "this host has no operator's key for it",
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
@@ -113,7 +118,7 @@ private struct UpdateRound {
         for image in try hosts.order(of: name)?.spec?.imageNames ?? [] where image.digest == nil {
             let result =
                 newest[image]
-                ?? Result { () throws(Complaint) in
+                ?? Result { () throws(CommandError) in
                     try store.bring(ImageSource(of: image), as: image, takesName: false)
                 }
             newest[image] = result
@@ -130,7 +135,8 @@ private struct UpdateRound {
                 spec.health = image.healthCheck
             }
         }
-        (spec.images, spec.statedLaunchVersion) = (digests, nil)
+        spec.images = digests
+        spec.statedLaunchVersion = nil
         spec.orderImages()
         return spec
     }
@@ -141,7 +147,7 @@ private struct UpdateRound {
     }
 
     private func triedFile(_ name: WorkloadName) -> String {
-        "\(paths.imageUpdatesFolder)/\(name.namespace).\(name.name).tried"
+        "\(paths.imageUpdatesDirectory)/\(name.namespace).\(name.name).tried"
     }
 
     private func finish(_ spec: WorkloadSpec) throws {

@@ -4,7 +4,7 @@ import Images
 
 extension RegistryLogin {
     /// Asks for the password on the terminal, or reads a line of standard input.
-    init(asking user: String) throws(Complaint) {
+    init(asking user: String) throws(CommandError) {
         guard isatty(STDIN_FILENO) == 1 else {
             self.init(
                 user: user, password: try RegistryLogin.line(of: try FileContent.standardInput(atMost: 4_096))
@@ -26,10 +26,10 @@ extension RegistryLogin {
         self.init(user: user, password: try RegistryLogin.line(of: Array(typed.prefix(max(0, count)))))
     }
 
-    private static func line(of bytes: [UInt8]) throws(Complaint) -> String {
+    private static func line(of bytes: [UInt8]) throws(CommandError) -> String {
         let line = bytes.prefix { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") }
         guard !line.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "there is no password", fix: "type it, or give it on standard input", exitCode: 64)
         }
         return String(decoding: line, as: UTF8.self)

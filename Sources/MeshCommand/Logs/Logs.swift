@@ -84,7 +84,7 @@ struct Logs: ParsableCommand {
         report.isTerminal = isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1
         report.namesWorkloads = prefix
         report.workloadsOfFile = Logs.workloads(ofFile:)
-        let exitCode: Int32 = try report.write(options.place.paths) { text, remarks in
+        let exitCode: Int32 = try report.write(options.directories.paths) { text, remarks in
             try StandardOutput.write(text)
             if !remarks.isEmpty { StandardError.write(remarks) }
         }
@@ -93,7 +93,7 @@ struct Logs: ParsableCommand {
 
     private static func workloads(ofFile file: String?) -> [String] {
         guard file.map({ FileStatus($0) != nil }) ?? true,
-            let files = try? ComposeFolder.named([file].compactMap { $0 }, nil)
+            let files = try? ComposeDirectory.named([file].compactMap { $0 }, nil)
         else { return [] }
         return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
     }
@@ -101,8 +101,8 @@ struct Logs: ParsableCommand {
     /// What the log's times begin with at a time, or so long ago.
     static func time(_ text: String, now: Int) throws(ValidationError) -> [UInt8] {
         let seconds: Int
-        if let span = try? PolicyGrammar.span(text) {
-            seconds = now - Int(span.seconds)
+        if let duration = try? PolicyGrammar.duration(text) {
+            seconds = now - Int(duration.seconds)
         } else if let time = WallClock.seconds(rfc3339: text)
             ?? WallClock.seconds(rfc3339: text + "T00:00:00Z")
         {

@@ -3,7 +3,7 @@
 import ArgumentParser
 import HostSupport
 
-struct Stop: Verb {
+struct Stop: Command {
     static let configuration = CommandConfiguration(
         commandName: "stop", abstract: "Stop a managed workload, until mesh restart or mesh apply.",
         discussion:
@@ -13,10 +13,10 @@ struct Stop: Verb {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer { try OrderChange.stop.run(subjects, options) }
+    func answer() throws -> CommandOutput { try OrderChange.stop.run(subjects, options) }
 }
 
-struct Restart: Verb {
+struct Restart: Command {
     static let configuration = CommandConfiguration(
         commandName: "restart", abstract: "Restart a managed workload.",
         discussion:
@@ -26,10 +26,10 @@ struct Restart: Verb {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer { try OrderChange.restart.run(subjects, options) }
+    func answer() throws -> CommandOutput { try OrderChange.restart.run(subjects, options) }
 }
 
-struct Rm: Verb {
+struct Rm: Command {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Stop a managed workload, and remove it.",
         discussion: """
@@ -40,10 +40,10 @@ struct Rm: Verb {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer { try OrderChange.remove.run(subjects, options) }
+    func answer() throws -> CommandOutput { try OrderChange.remove.run(subjects, options) }
 }
 
-struct Rollback: Verb {
+struct Rollback: Command {
     static let configuration = CommandConfiguration(
         commandName: "rollback", abstract: "Undo the last mesh apply that changed these workloads.",
         discussion: """
@@ -54,5 +54,5 @@ struct Rollback: Verb {
     @OptionGroup var subjects: ManagedNames
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer { try OrderChange.rollback.run(subjects, options) }
+    func answer() throws -> CommandOutput { try OrderChange.rollback.run(subjects, options) }
 }

@@ -20,20 +20,20 @@ struct ManagedNames: ParsableArguments {
     /// - Parameter sources: the file of each workload.
     static func workloads(
         _ names: [String], among sources: [WorkloadName: String]
-    ) throws(Complaint) -> [WorkloadName] {
+    ) throws(CommandError) -> [WorkloadName] {
         var found: [WorkloadName] = []
         let all = sources.keys.sorted()
         for name in names {
             let workloads = called(name, among: all)
             guard workloads.count <= 1 else {
-                throw Complaint(
+                throw CommandError(
                     "\"\(name)\" means several workloads",
                     fix: "use one of: \(workloads.map(\.description).joined(separator: ", "))")
             }
             let meant = workloads.isEmpty ? group(name, among: sources) : workloads
             guard !meant.isEmpty else {
                 let near = Spelling.nearest(to: name, among: all.map(\.name))
-                throw Complaint(
+                throw CommandError(
                     "no workload \"\(name)\" is managed here",
                     fix: near.map { "did you mean \($0)?" } ?? "mesh ps shows those that are")
             }
@@ -58,7 +58,7 @@ struct ManagedNames: ParsableArguments {
         let file = String(cString: path)
         let applied = sources.filter { $0.value == file }.map(\.key)
         guard applied.isEmpty else { return applied.sorted() }
-        // It was applied on another host, from another folder.
+        // It was applied on another host, from another directory.
         let named = (try? AppliedFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []
         return named.filter { sources[$0] != nil }.sorted()
     }

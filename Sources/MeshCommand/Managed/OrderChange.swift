@@ -12,13 +12,14 @@ enum OrderChange {
     case stop, restart, remove, rollback
 
     /// Orders of one mesh apply lie no further apart.
-    private static let togetherSpan = MonotonicTime.Span.seconds(5)
+    private static let togetherDuration = MonotonicTime.Duration.seconds(5)
 
-    func run(_ subjects: ManagedNames, _ options: ReportOptions) throws -> Answer {
-        guard let runner = try RunnerClient.ofKept(options.place.value) else {
-            throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
+    func run(_ subjects: ManagedNames, _ options: ReportOptions) throws -> CommandOutput {
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
+            throw CommandError("no workload is managed here", fix: "mesh apply FILE keeps a program running")
         }
-        let (own, domain) = (DomainHosts(own: runner), try DomainHosts(runner))
+        let own = DomainHosts(own: runner)
+        let domain = try DomainHosts(runner)
         let ownWorks = try own.placed().works
         // A runner that has just begun may not know the domain's orders yet. This host's own don't wait for that.
         if (try? ManagedNames.workloads(
@@ -31,7 +32,8 @@ enum OrderChange {
         let sources = Dictionary(
             orphans.map { ($0, "") } + (works + ownWorks).map { ($0.workload, $0.source) }
         ) { $1 }
-        let (ownNames, names) = (Set(ownWorks.map(\.workload)), orphans.union(works.map(\.workload)))
+        let ownNames = Set(ownWorks.map(\.workload))
+        let names = orphans.union(works.map(\.workload))
         // The last of them go on where the domain runs them.
         var (alone, placed, left): ([WorkloadName], [WorkloadName], [WorkloadName]) = ([], [], [])
         let single = try SingleInstances(subjects.names, of: self, among: sources)
@@ -90,7 +92,7 @@ enum OrderChange {
             }
         }
         guard !isEnd else {
-            try hosts.waitUntilEnded(sent + sent.map(\.door))
+            try hosts.waitUntilEnded(sent + sent.map(\.portRelay))
             try GatewayWait(hosts: hosts).untilClosed(sent)
             if self == .remove { GrantedFiles.removeSecrets(of: specs, in: hosts.runner.paths) }
             for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
@@ -109,15 +111,15 @@ enum OrderChange {
                 outcome = try GatewayWait(hosts: hosts).failure(of: spec) ?? outcome
             }
             outcomes.add(name, outcome, hosts, prefix: self == .rollback ? "is as before, and " : "")
-            if spec?.published.isEmpty == true, try hosts.order(of: name.door)?.spec != nil {
-                outcomes.add(name.door, try hosts.waitUntilPlaced(name.door), hosts)
+            if spec?.published.isEmpty == true, try hosts.order(of: name.portRelay)?.spec != nil {
+                outcomes.add(name.portRelay, try hosts.waitUntilPlaced(name.portRelay), hosts)
             }
         }
     }
 
     private func send(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
-        // Its door goes with it, and comes back with it.
-        for part in [name.door, name] {
+        // Its port relay goes with it, and comes back with it.
+        for part in [name.portRelay, name] {
             guard case .run(let spec, _, let turn)? = try hosts.order(of: part)?.subject else { continue }
             let next = self == .restart && part == name ? turn + 1 : turn
             try hosts.send(self == .remove ? .remove(part) : .run(spec, isStopped: self == .stop, turn: next))
@@ -130,13 +132,17 @@ enum OrderChange {
         guard let last = try hosts.order(of: name), case .run(let current, _, let turn) = last.subject,
             var spec = try hosts.order(of: name, former: true)?.spec
         else { return false }
-        // Its door, where that was changed with it.
-        if let door = try hosts.order(of: name.door), door.issuedAt + OrderChange.togetherSpan > last.issuedAt
+        // Its port relay, where that was changed with it.
+        if let portRelay = try hosts.order(of: name.portRelay),
+            portRelay.issuedAt + OrderChange.togetherDuration > last.issuedAt
         {
-            try hosts.send(try hosts.order(of: name.door, former: true)?.subject ?? .remove(name.door))
+            try hosts.send(
+                try hosts.order(of: name.portRelay, former: true)?.subject ?? .remove(name.portRelay))
         }
         // One that must never run twice goes back where it is.
-        (spec.place.home, spec.place.data.epoch) = (current.place.home, current.place.data.epoch)
+        (spec.placement.home, spec.placement.data.epoch) = (
+            current.placement.home, current.placement.data.epoch
+        )
         try hosts.send(.run(spec, isStopped: false, turn: turn))
         return true
     }

@@ -7,7 +7,7 @@ import Inspection
 import Placement
 import Workloads
 
-struct Ps: Verb {
+struct Ps: Command {
     static let configuration = CommandConfiguration(
         commandName: "ps", abstract: "Show the managed workloads, and how each last run ended.",
         discussion: """
@@ -23,19 +23,19 @@ struct Ps: Verb {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let runner: RunnerClient? = try RunnerClient.ofKept(options.place.value)
+    func answer() throws -> CommandOutput {
+        let runner: RunnerClient? = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         if wide, let runner, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilHeard()
             runner.keepAnswers()
             let works = try hosts.placed().works
             let intruders = ReservedNamespace.intruders(among: works)
             let list = WideList(
-                hosts: try hosts.all(), waiting: try WaitingWork.all(hosts),
+                hosts: try hosts.all(), waiting: try PendingWorkload.all(hosts),
                 stopped: works.filter { !$0.isWanted && !$0.workload.isHidden(besides: intruders) }.map(
                     \.workload),
                 intruders: intruders)
-            return Answer(
+            return CommandOutput(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
         return try PsReport.answer(runner, hosts: hosts.value, isJSON: options.json)

@@ -14,7 +14,9 @@ struct SingleInstances {
     private var slots: [Slot] = []
 
     /// Only a restart can be for one instance. Nobody is to lose a whole workload by the name of one.
-    init(_ names: [String], of change: OrderChange, among sources: [WorkloadName: String]) throws(Complaint) {
+    init(_ names: [String], of change: OrderChange, among sources: [WorkloadName: String])
+        throws(CommandError)
+    {
         var single: [Slot] = []
         for text in names {
             guard let number = InstanceName(text).number,
@@ -33,7 +35,7 @@ struct SingleInstances {
                 others.append(slot.workload.description)
                 whole.insert(slot.workload)
             case .stop, .remove:
-                throw Complaint(
+                throw CommandError(
                     "\(slot.workload).\(slot.number + 1) is one instance, and another would take its place; nothing was changed",
                     fix: "lower the number of instances in its file, or end all: mesh "
                         + "\(change == .stop ? "stop" : "rm") \(slot.workload)")
@@ -42,7 +44,7 @@ struct SingleInstances {
     }
 
     /// One after the other.
-    func restart(by runner: RunnerClient, _ outcomes: inout ManagedOutcomes) throws(Complaint) {
+    func restart(by runner: RunnerClient, _ outcomes: inout ManagedOutcomes) throws(CommandError) {
         for slot in slots {
             let name = "instance \(slot.number + 1)"
             guard let before = try runner.list().first(where: { $0.slot == slot }), before.state != .stopped
@@ -60,17 +62,17 @@ struct SingleInstances {
     }
 
     /// - Returns: nil once the next launch runs its program, or has succeeded.
-    private static func wait(after before: ManagedWorkload, _ runner: RunnerClient) throws(Complaint)
+    private static func wait(after before: ManagedWorkload, _ runner: RunnerClient) throws(CommandError)
         -> String?
     {
         let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
-        let deadline = monotonicMilliseconds() + Int(clamping: spec?.patience.milliseconds ?? 0) + 60_000
+        let deadline = monotonicMilliseconds() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0) + 60_000
         var failure: String? = "doesn't run again"
-        try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(Complaint) in
+        try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(CommandError) in
             guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }
             if now.state == .running, now.process != before.process,
-                let folder = Instance.folder(ofLauncher: now.process, in: runner.paths),
-                AdminClient.ask([(folder + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy({
+                let directory = Instance.directory(ofLauncher: now.process, in: runner.paths),
+                AdminClient.ask([(directory + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy({
                     (try? $0.get()) != nil
                 })
             {

@@ -4,7 +4,7 @@ import HostSupport
 import Inspection
 import Workloads
 
-struct Metrics: Verb {
+struct Metrics: Command {
     static let configuration = CommandConfiguration(
         commandName: "metrics", abstract: "Merge the metrics of all instances, for Prometheus.",
         discussion: """
@@ -24,22 +24,23 @@ struct Metrics: Verb {
         if let listen {
             let server = try MetricsServer(listen)
             StandardError.write("mesh: metrics at http://\(server.address)/metrics\n")
-            let paths = options.place.paths
+            let paths = options.directories.paths
             server.serve { try? Metrics.text(in: paths).text }
         }
         try say(try answer())
     }
 
-    func answer() throws -> Answer {
-        let (text, isWhole) = try Metrics.text(in: options.place.paths)
-        guard options.json else { return Answer(text: text, exitCode: isWhole ? 0 : 1) }
+    func answer() throws -> CommandOutput {
+        let (text, isWhole) = try Metrics.text(in: options.directories.paths)
+        guard options.json else { return CommandOutput(text: text, exitCode: isWhole ? 0 : 1) }
         let families = PrometheusText.families(in: text).map { family in
             JSON.object([
                 "name": .text(family.name), "type": .text(family.type), "help": .text(family.help),
                 "samples": .list(family.samples.map(Metrics.json)),
             ])
         }
-        return Answer(text: "\(JSON.object(["families": .list(families)]))\n", exitCode: isWhole ? 0 : 1)
+        return CommandOutput(
+            text: "\(JSON.object(["families": .list(families)]))\n", exitCode: isWhole ? 0 : 1)
     }
 
     private static func json(_ sample: MetricSample) -> JSON {
@@ -52,7 +53,7 @@ struct Metrics: Verb {
     }
 
     /// All instances' metrics, and whether every instance answered.
-    static func text(in paths: MeshPaths) throws(Complaint) -> (text: String, isWhole: Bool) {
+    static func text(in paths: MeshPaths) throws(CommandError) -> (text: String, isWhole: Bool) {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/metrics")) })
         var parts: [(labels: [(name: String, value: String)], text: String)] = []

@@ -4,7 +4,7 @@ import HostSupport
 import SidecarProtocol
 import Workloads
 
-struct NodeReload: Verb {
+struct NodeReload: Command {
     static let configuration = CommandConfiguration(
         commandName: "reload", abstract: "Apply a changed config file to the running node.",
         discussion: """
@@ -16,28 +16,30 @@ struct NodeReload: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        guard let client = try NodeQuestion(options.place.paths) else { return said("no node runs", false) }
+    func answer() throws -> CommandOutput {
+        guard let client = try NodeQuery(options.directories.paths) else {
+            return said("no node runs", false)
+        }
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
             case .message(.status): return said("the node has taken its config file over", true)
             case .message(.refused(let reason)):
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
-                throw Complaint(
+                throw CommandError(
                     "the node refuses: \(lines)", fix: "correct the errors; the old configuration stays")
             // What it was about to say to us anyhow.
             case .message: continue
             case .end, .silence, .malformed:
-                throw Complaint(
-                    "the node at \(options.place.paths.topicsSocket) doesn't answer",
+                throw CommandError(
+                    "the node at \(options.directories.paths.topicsSocket) doesn't answer",
                     fix: "see mesh node status")
             }
         }
     }
 
-    private func said(_ text: String, _ isRunning: Bool) -> Answer {
-        Answer(
+    private func said(_ text: String, _ isRunning: Bool) -> CommandOutput {
+        CommandOutput(
             text: options.json
                 ? "\(JSON.object(["running": .bool(isRunning), "outcome": .text(text)]))\n" : text + "\n")
     }

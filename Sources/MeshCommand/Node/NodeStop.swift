@@ -4,7 +4,7 @@ import HostSupport
 import SidecarProtocol
 import Workloads
 
-struct NodeStop: Verb {
+struct NodeStop: Command {
     static let configuration = CommandConfiguration(
         commandName: "stop", abstract: "End mesh-node, and wait until it has ended.",
         discussion: """
@@ -14,26 +14,26 @@ struct NodeStop: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        guard let client = try NodeQuestion(options.place.paths) else { return said("no node ran") }
+    func answer() throws -> CommandOutput {
+        guard let client = try NodeQuery(options.directories.paths) else { return said("no node ran") }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
             case .end: return said("the node has ended")
             case .message(.refused(let reason)):
-                throw Complaint("the node refuses to end: \(reason)", fix: "ask as its user, or as root")
+                throw CommandError("the node refuses to end: \(reason)", fix: "ask as its user, or as root")
             // What it was about to say to us anyhow.
             case .message: continue
             case .silence, .malformed:
-                throw Complaint(
-                    "the node at \(options.place.paths.topicsSocket) doesn't end",
+                throw CommandError(
+                    "the node at \(options.directories.paths.topicsSocket) doesn't end",
                     fix: "see mesh node status for its process, and end that")
             }
         }
     }
 
-    private func said(_ text: String) -> Answer {
-        Answer(
+    private func said(_ text: String) -> CommandOutput {
+        CommandOutput(
             text: options.json
                 ? "\(JSON.object(["running": .bool(false), "outcome": .text(text)]))\n" : text + "\n")
     }

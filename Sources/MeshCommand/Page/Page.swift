@@ -37,14 +37,14 @@ struct Page: ParsableCommand {
                 "mesh: first, on your own machine: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST\n")
         }
         RunnerClient.forbidStart()
-        let site = PageSite(access: access, directories: options.place.value)
+        let site = PageSite(access: access, directories: options.directories.value)
         mesh_release_start_memory()
         HTTPServer(listener: listener).serveRequests { request, _ in site.respond(to: request) }
     }
 
-    private func listen() throws(Complaint) -> (listener: Int32, port: UInt16) {
+    private func listen() throws(CommandError) -> (listener: Int32, port: UInt16) {
         guard let (listener, boundPort) = Socket.listening(onPort: port ?? 0, isLoopback: true) else {
-            throw Complaint(
+            throw CommandError(
                 "127.0.0.1:\(port ?? 0) can't be listened on: \(errorText(errno))",
                 fix: "choose another --port, or leave it out")
         }

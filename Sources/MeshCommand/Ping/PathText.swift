@@ -11,7 +11,7 @@ struct PathText {
 
     /// - Parameter paths: whose node is asked; without one a relay is told by its address.
     init(_ paths: MeshPaths) {
-        let known = (try? NodeQuestion.hosts(paths)) ?? []
+        let known = (try? NodeQuery.hosts(paths)) ?? []
         hosts = Dictionary(
             known.flatMap { host in host.endpoints.map { ($0.description, host.name) } },
             uniquingKeysWith: { first, _ in first })

@@ -3,7 +3,7 @@ import HostClient
 import HostSupport
 import Identity
 
-struct Ping: Verb {
+struct Ping: Command {
     static let configuration = CommandConfiguration(
         commandName: "ping",
         abstract: "Test how this host's workloads reach another one: path, session, round trip, verdicts.",
@@ -32,10 +32,10 @@ struct Ping: Verb {
         }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let instances =
-            try from.map { (name) throws(Complaint) in try Instance.named(name, in: paths) }
+            try from.map { (name) throws(CommandError) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
         let askers = instances.compactMap { instance in
             name(as: instance).flatMap { $0 == instance.workload ? nil : (instance, $0) }
@@ -50,29 +50,29 @@ struct Ping: Verb {
             // Whom the first try didn't reach, none that follows at once will.
             if round > 0, !reports.contains(where: \.isReached) { break }
             let answers = AdminClient.ask(
-                askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, patience: Ping.patience)
+                askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, timeout: Ping.timeout)
             for (index, result) in answers.enumerated() {
                 if reports.count <= index { reports.append(PingReport(askers[index].0, askers[index].1)) }
                 reports[index].add(result)
             }
         }
-        reports.removeAll { $0.isStranger && from == nil }
+        reports.removeAll { $0.isOutsider && from == nil }
         guard !reports.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "no workload that runs here calls \(target), or is called by it",
                 fix: "see mesh status for running workloads, and mesh explain for permissions")
         }
         let exitCode = reports.map(\.exitCode).min { Ping.rank($0) < Ping.rank($1) } ?? 1
         if options.json {
             let list = JSON.list(reports.map(\.json))
-            return Answer(text: "\(JSON.object(["pings": list]))\n", exitCode: exitCode)
+            return CommandOutput(text: "\(JSON.object(["pings": list]))\n", exitCode: exitCode)
         }
         let texts = PathText(paths)
-        return Answer(text: reports.map { $0.text(texts) }.joined(separator: "\n"), exitCode: exitCode)
+        return CommandOutput(text: reports.map { $0.text(texts) }.joined(separator: "\n"), exitCode: exitCode)
     }
 
     /// A sidecar gives itself 4 s for a session, and 2 for an answer.
-    private static let patience = 8_000
+    private static let timeout = 8_000
 
     /// False only of a callee: whom it doesn't call, it may not wait for.
     private static func isConnected(_ instance: Instance, to name: String) -> Bool {

@@ -11,7 +11,7 @@ struct PingReport {
     private var told = JSON.null
     private var failure: String?
     private var roundTrips: [Int] = []
-    private(set) var isStranger = false
+    private(set) var isOutsider = false
 
     init(_ instance: Instance, _ target: String) {
         self.instance = instance
@@ -25,7 +25,7 @@ struct PingReport {
             failure = nil
             if let time = told["round_trip_us"].integer { roundTrips.append(time) }
         case .success(let answer):
-            isStranger = answer.status == 404
+            isOutsider = answer.status == 404
             failure = answer.text
         case .failure(let why): failure = "its sidecar " + why.description
         }
@@ -122,7 +122,7 @@ struct PingReport {
     }
 
     private func sessionText(_ session: JSON) -> String {
-        "for \(Amount.span(milliseconds: session["age_ms"].integer)), \(session["handshake"].text ?? "?"), "
+        "for \(Amount.duration(milliseconds: session["age_ms"].integer)), \(session["handshake"].text ?? "?"), "
             + "\(session["flows"].integer ?? 0) flows, policy heads "
             + (session["head_equal"].bool == true ? "equal" : "differ")
     }

@@ -8,8 +8,9 @@ import SidecarProtocol
 import Workloads
 
 enum DomainPart {
-    static func leave(_ place: PlaceOptions) throws(Complaint) {
-        guard let runner = try RunnerClient.ofKept(place.value), try runner.takesPart() else { return }
+    static func leave(_ directories: DirectoryOptions) throws(CommandError) {
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value), try runner.takesPart()
+        else { return }
         let names = [WorkloadName.domainStore] + (try ImageHost.kept(runner))
         for name in names { _ = try runner.ask(.forget(name)) }
         try DomainHosts(own: runner).waitUntilEnded(names)
@@ -17,7 +18,7 @@ enum DomainPart {
     }
 
     /// The agent ends with its workload, and has none in a host that takes no part.
-    private static func endCarriers(_ paths: MeshPaths) throws(Complaint) {
+    private static func endCarriers(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
             let carriers = try Instance.all(in: paths).filter { HostSocket.isCarrier($0.workload) }
             guard !carriers.isEmpty else { return }
@@ -29,17 +30,18 @@ enum DomainPart {
     }
 
     /// Where the host may run something of others. It joins without, too.
-    static func takeAgain(_ place: PlaceOptions) {
-        guard DomainHosts.couldTakePart(place.paths), let runner = try? RunnerClient.started(place.value)
+    static func takeAgain(_ directories: DirectoryOptions) {
+        guard DomainHosts.couldTakePart(directories.paths),
+            let runner = try? RunnerClient.started(directories.value)
         else {
             return
         }
         _ = try? runner.ask(.takePart)
         ImageHost.begin(runner)
-        if let advice = Comeback().enable() { StandardError.write("note: \(advice)\n") }
+        if let advice = StartAtBoot().enable() { StandardError.write("note: \(advice)\n") }
     }
 }
 
-extension InvitationCode {
+extension JoinToken {
     func isOfSameDomain(_ current: TrustFiles?) -> Bool { current.map { names($0.bundle) } ?? false }
 }

@@ -8,7 +8,7 @@ import Placement
 import Volumes
 import Workloads
 
-struct Drain: Verb {
+struct Drain: Command {
     static let configuration = CommandConfiguration(
         commandName: "drain",
         abstract: "Move a host's workloads to other hosts, so that it can be shut down.",
@@ -58,9 +58,9 @@ struct Drain: Verb {
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         if off { return try giveUp() }
-        let hosts = try DomainHosts.needed(options.place.value)
+        let hosts = try DomainHosts.needed(options.directories.value)
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         var answer = try HostDuty.set(host, .drained, options)
         var failures = try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, hosts) : []
@@ -70,7 +70,8 @@ struct Drain: Verb {
         guard !failures.isEmpty else { return answer }
         let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])
         let text = "\(host): isn't empty, and takes no new work until mesh hosts uncordon \(host)"
-        return Answer(text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
+        return CommandOutput(
+            text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
     }
 
     /// Waits until all instances have left that can.
@@ -91,7 +92,7 @@ struct Drain: Verb {
                 StandardError.write("mesh: \(Table.visible(wait))\n")
             }
             let stuck = left.filter { name in
-                waits(name).contains(where: \.isForGood)
+                waits(name).contains(where: \.isPermanent)
                     || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
             }
             guard stuck.count == left.count, hosts.scope == .host || monotonicMilliseconds() - begin > 5_000
@@ -125,10 +126,10 @@ struct Drain: Verb {
     ///
     /// - Parameter before: the host's status before the drain.
     private func dataLeftBehind(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
-        let gone = Set(before.claims.keys.map(\.workload)).subtracting(try HostDuty.claims(of: host, hosts))
-        let (specs, paths) = (
-            try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }, hosts.runner.paths
-        )
+        let gone = Set(before.assignments.keys.map(\.workload)).subtracting(
+            try HostDuty.claims(of: host, hosts))
+        let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
+        let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
             (spec.typed.map { UnnamedMount.all(of: $0, spec.images, paths) } ?? []).map { mount in
                 let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
@@ -149,15 +150,15 @@ struct Drain: Verb {
     }
 
     /// By the operator's word nothing runs there any more, whatever it said last.
-    private func giveUp() throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place.value)
+    private func giveUp() throws -> CommandOutput {
+        let hosts = try DomainHosts.needed(options.directories.value)
         let hostStatus = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         // One that was given up before may still have some that wait for it.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {
             _ = try HostDuty.hostStatus(of: host, hosts)
         }
         guard try !HostDuty.isAlive(host, hosts) else {
-            throw Complaint("\(host) isn't off: it answers", fix: "leave --off away")
+            throw CommandError("\(host) isn't off: it answers", fix: "leave --off away")
         }
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {
             (age: accepted[$0], workload: accepted[$0 + 1])
@@ -169,15 +170,15 @@ struct Drain: Verb {
         if let hostStatus {
             try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: hostStatus.labels))
         }
-        let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
+        let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
         guard !options.json else {
             let facts: JSON = .object([
                 "host": .text(host), "duty": .text("off"), "done": .bool(failures.isEmpty),
                 "begun": .list(begun.map { .text($0) }), "waiting": .list(waiting.map(\.json)),
             ])
-            return Answer(text: "\(facts)\n", exitCode: exitCode, warning: failures)
+            return CommandOutput(text: "\(facts)\n", exitCode: exitCode, warning: failures)
         }
-        return Answer(
+        return CommandOutput(
             text: Table.visible("\(host): off; once it is back, mesh hosts uncordon has it take work again")
                 + "\n"
                 + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),

@@ -7,7 +7,7 @@ import HostSupport
 import Placement
 import Workloads
 
-struct Cordon: Verb {
+struct Cordon: Command {
     static let configuration = CommandConfiguration(
         commandName: "cordon", abstract: "Stop placing new workloads on a host.",
         discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
@@ -15,10 +15,10 @@ struct Cordon: Verb {
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer { try HostDuty.set(host, .cordoned, options) }
+    func answer() throws -> CommandOutput { try HostDuty.set(host, .cordoned, options) }
 }
 
-struct Uncordon: Verb {
+struct Uncordon: Command {
     static let configuration = CommandConfiguration(
         commandName: "uncordon",
         abstract: "Place workloads on a host again, after mesh hosts cordon or mesh hosts drain.",
@@ -27,10 +27,10 @@ struct Uncordon: Verb {
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer { try HostDuty.set(host, .open, options) }
+    func answer() throws -> CommandOutput { try HostDuty.set(host, .open, options) }
 }
 
-struct Label: Verb {
+struct Label: Command {
     static let configuration = CommandConfiguration(
         commandName: "label", abstract: "Set a host's labels, such as disk=ssd, for the config key hosts.",
         discussion: """
@@ -44,8 +44,8 @@ struct Label: Verb {
     @Argument(help: ArgumentHelp("NAME=VALUE; NAME= takes it away.", valueName: "label")) var labels: [String]
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place.value)
+    func answer() throws -> CommandOutput {
+        let hosts = try DomainHosts.needed(options.directories.value)
         let hostStatus = try HostDuty.hostStatus(of: host, hosts)
         var known = hostStatus.labels
         for label in labels {
@@ -53,10 +53,12 @@ struct Label: Verb {
                 String.init)
             guard parts.count == 2, parts[0] != "host", (1...63).contains(parts[0].utf8.count),
                 parts[1].utf8.count <= 63
-            else { throw Complaint("\"\(label)\" is no label", fix: "write disk=ssd, up to 63 letters each") }
+            else {
+                throw CommandError("\"\(label)\" is no label", fix: "write disk=ssd, up to 63 letters each")
+            }
             if Zone.labels.contains(parts[0]), !parts[1].isEmpty {
                 do throws(ConfigurationError) { _ = try Zone(parsing: parts[1]) } catch {
-                    throw Complaint(error.what, fix: error.fix)
+                    throw CommandError(error.what, fix: error.fix)
                 }
             }
             known[parts[0]] = parts[1].isEmpty ? nil : parts[1]
@@ -64,15 +66,16 @@ struct Label: Verb {
         try hosts.send(.host(hostStatus.host, duty: hostStatus.duty.rawValue, labels: known))
         let text = known.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
         return options.json
-            ? Answer(text: "\(JSON.object(["host": .text(host), "labels": .text(text)]))\n")
-            : Answer(text: Table.visible("\(host): \(text.isEmpty ? "no labels" : text)") + "\n")
+            ? CommandOutput(text: "\(JSON.object(["host": .text(host), "labels": .text(text)]))\n")
+            : CommandOutput(text: Table.visible("\(host): \(text.isEmpty ? "no labels" : text)") + "\n")
     }
 }
 
 extension HostDuty {
     /// Until the host itself says so, or doesn't answer.
-    static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place.value)
+    static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> CommandOutput
+    {
+        let hosts = try DomainHosts.needed(options.directories.value)
         // One that was given up while it was only cut off takes part again by this order.
         let former = try hosts.placed().formerStatuses.first {
             $0.host == name
@@ -86,10 +89,10 @@ extension HostDuty {
         }
         let text = isDone ? duty.rawValue : "doesn't answer, and hears of it once it does"
         return options.json
-            ? Answer(
+            ? CommandOutput(
                 text:
                     "\(JSON.object(["host": .text(name), "duty": .text(duty.rawValue), "done": .bool(isDone)]))\n"
             )
-            : Answer(text: "\(name): \(text)\n")
+            : CommandOutput(text: "\(name): \(text)\n")
     }
 }

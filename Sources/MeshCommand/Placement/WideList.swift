@@ -11,7 +11,7 @@ import Workloads
 struct WideList {
     let hosts: [DomainHosts.Host]
     /// What no host runs that answers.
-    let waiting: [WaitingWork]
+    let waiting: [PendingWorkload]
     let stopped: [WorkloadName]
     /// See `ReservedNamespace`.
     var intruders: Set<WorkloadName> = []
@@ -46,7 +46,7 @@ struct WideList {
     }
 
     /// Those that not even a silent host has in its list.
-    private var unclaimed: [WaitingWork] {
+    private var unclaimed: [PendingWorkload] {
         let claimed = Set(claims.map { $0.0.workload })
         return waiting.filter { !claimed.contains($0.workload) }
     }
@@ -59,7 +59,7 @@ struct WideList {
     }
 
     private var claims: [(Slot, DomainHosts.Host, HostStatus.Assignment)] {
-        hosts.flatMap { host in host.hostStatus.claims.map { ($0.key, host, $0.value) } }
+        hosts.flatMap { host in host.hostStatus.assignments.map { ($0.key, host, $0.value) } }
             .sorted { ($0.0, $0.1.hostStatus.host) < ($1.0, $1.1.hostStatus.host) }
     }
 

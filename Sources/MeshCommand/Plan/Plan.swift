@@ -11,7 +11,7 @@ import Primitives
 import Volumes
 import Workloads
 
-struct Plan: Verb {
+struct Plan: Command {
     static let configuration = CommandConfiguration(
         commandName: "plan",
         abstract: "Show how each line of a compose file or manifest is handled, without running it.",
@@ -32,27 +32,27 @@ struct Plan: Verb {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         var applied = try AppliedFiles(
-            files, trustDomain: domain.trustDomain, options: compose, place: options.place.paths)
+            files, trustDomain: domain.trustDomain, options: compose, directories: options.directories.paths)
         applied.noteIgnoredSettings(
-            isInDomain: DomainHosts.couldTakePart(options.place.paths), options.place.paths)
+            isInDomain: DomainHosts.couldTakePart(options.directories.paths), options.directories.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
         let problems = PlanReport.problems(applied)
         let exitCode: Int32 = refusals.isEmpty && problems.isEmpty ? 0 : 2
-        if options.json { return Answer(text: "\(PlanReport.json(applied))\n", exitCode: exitCode) }
+        if options.json { return CommandOutput(text: "\(PlanReport.json(applied))\n", exitCode: exitCode) }
         var text = PlanReport.text(applied)
         guard problems.isEmpty else {
-            return Answer(
+            return CommandOutput(
                 text: SecretSources.masked(text) + "\n"
                     + problems.map { Table.visible("\($0.file ?? ""): refused: \($0.error)") + "\n" }.joined(),
                 exitCode: exitCode)
         }
-        let places = try AppliedPlaces.complete(applied.workloads, on: nil).map(\.spec)
+        let places = try AppliedPlacement.complete(applied.workloads, on: nil).map(\.spec)
         let exclusive = places.filter {
-            ExclusiveHome.isNeeded(by: $0) && !($0.place.data.takesOver && !$0.volumes.isEmpty)
+            ExclusiveHome.isNeeded(by: $0) && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
-        if !exclusive.isEmpty, DomainHosts.couldTakePart(options.place.paths) {
+        if !exclusive.isEmpty, DomainHosts.couldTakePart(options.directories.paths) {
             text +=
                 Table.visible(
                     "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh hosts drain"
@@ -60,9 +60,9 @@ struct Plan: Verb {
         }
         let limits =
             HostLimits.notes(on: applied.workloads.map(\.configuration))
-            + TakeoverReport.notes(on: places, options.place.paths) + applied.warnings
+            + TakeoverReport.notes(on: places, options.directories.paths) + applied.warnings
         if !limits.isEmpty { text += "\n" + limits.map { Table.visible($0) + "\n" }.joined() }
-        return Answer(text: SecretSources.masked(text), exitCode: exitCode)
+        return CommandOutput(text: SecretSources.masked(text), exitCode: exitCode)
     }
 }
 
@@ -202,7 +202,7 @@ enum PlanReport {
                         "workload": .text(workload.configuration.workload.description),
                         "configuration": .text(YAMLText.file(workload.configuration)),
                         "service": workload.compose.map { .text($0.service) } ?? .null,
-                        "stopTimeoutMilliseconds": workload.compose?.patience.map {
+                        "stopTimeoutMilliseconds": workload.compose?.stopTimeout.map {
                             .number(Int($0.milliseconds))
                         } ?? .null,
                         "ulimits": .list(workload.spec.preparation.limits.map(limit)),
@@ -230,7 +230,8 @@ enum PlanReport {
         case .otherwise(let how): what = .text(how)
         case .withoutEffect(let why): what = .text(why.text)
         case .ignored(let why, let instead), .refused(let why, let instead):
-            (what, fix) = (.text(why), .text(instead))
+            what = .text(why)
+            fix = .text(instead)
         }
         let names = ["as written", "otherwise", "without effect", "refused"]
         return .object([

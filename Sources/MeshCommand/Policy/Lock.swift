@@ -7,7 +7,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-struct Lock: Verb {
+struct Lock: Command {
     static let configuration = CommandConfiguration(
         commandName: "lock", abstract: "Stop all flows from and to an identity for a time, at once.",
         discussion: """
@@ -25,14 +25,14 @@ struct Lock: Verb {
     @Option(help: "A note that records and mesh policy show print.") var reason = ""
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let pattern = try PolicyGrammar.operand(identity, paths)
-        let (span, text) = try PolicyGrammar.stated { () throws(ConfigurationError) in
-            (try PolicyGrammar.span(ttl), try PolicyGrammar.reason(reason))
+        let (duration, text) = try PolicyGrammar.stated { () throws(ConfigurationError) in
+            (try PolicyGrammar.duration(ttl), try PolicyGrammar.reason(reason))
         }
         var draft = try PolicyDraft(following: paths)
-        let until = KeyFiles.now() + span
+        let until = KeyFiles.now() + duration
         draft.document.locks.removeAll { $0.pattern == pattern }
         draft.document.locks.append(PolicyLock(pattern, until: until, reason: text))
         let known = KnownNames(paths, try Instance.all(in: paths))
@@ -51,7 +51,7 @@ struct Lock: Verb {
     }
 }
 
-struct Unlock: Verb {
+struct Unlock: Command {
     static let configuration = CommandConfiguration(
         commandName: "unlock", abstract: "End a lock before its time.",
         discussion: """
@@ -62,13 +62,13 @@ struct Unlock: Verb {
     @Argument(help: "As it was given to mesh policy lock.", completion: .workloads) var identity: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let pattern = try PolicyGrammar.operand(identity, paths)
         var draft = try PolicyDraft(following: paths)
         guard draft.document.locks.contains(where: { $0.pattern == pattern }) else {
             let others = draft.document.locks.map(\.pattern.description)
-            throw Complaint(
+            throw CommandError(
                 "\(pattern) isn't locked",
                 fix: others.isEmpty ? "nothing is" : "locked are: \(others.joined(separator: ", "))")
         }
@@ -80,7 +80,7 @@ struct Unlock: Verb {
 
 extension PolicyGrammar {
     /// A pattern on the command line, where a name alone is of the namespace `default`.
-    static func operand(_ text: String, _ paths: MeshPaths) throws(Complaint) -> IdentityPattern {
+    static func operand(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
         try stated { () throws(ConfigurationError) in
             try pattern(
                 text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.ownDomain(paths))

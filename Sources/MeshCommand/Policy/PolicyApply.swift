@@ -3,7 +3,7 @@ import HostClient
 import HostSupport
 import SidecarProtocol
 
-struct PolicyApply: Verb {
+struct PolicyApply: Command {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Sign a policy as the domain's next one, and put it in force.",
         discussion: """
@@ -32,8 +32,8 @@ struct PolicyApply: Verb {
         guard (1...600).contains(within) else { throw ValidationError("--within must be 1 to 600") }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         var file = try PolicyFileArgument.compile(source.file, paths)
         if dry {
             return try PolicyChanges(to: file, paths, replaces: replace).answer(json: options.json)
@@ -44,7 +44,7 @@ struct PolicyApply: Verb {
         }
         let draft = try PolicyDraft(file, following: paths)
         guard !settle || draft.held.count > 1 else {
-            throw Complaint("no two policies conflict here", fix: "leave --settle out")
+            throw CommandError("no two policies conflict here", fix: "leave --settle out")
         }
         notes += draft.notes
         let rollout = try PolicyRollout(try draft.signed(), paths, within: within)

@@ -33,10 +33,10 @@ struct PolicyBeacon: ParsableCommand {
     }
 
     func run() throws {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
-            throw Complaint(
-                "there is no trust domain in \(paths.trustFolder) yet", fix: "the first launch makes one")
+            throw CommandError(
+                "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch makes one")
         }
         let signer = SigningKeyPair(seed: try KeyFiles.key(key ?? paths.policyKeyFile))
         try check(signer.publicKey, paths)
@@ -58,10 +58,10 @@ struct PolicyBeacon: ParsableCommand {
     }
 
     /// A key that the policy doesn't name keeps nobody alive; better said now than found out.
-    private func check(_ key: SigningPublicKey, _ paths: MeshPaths) throws(Complaint) {
+    private func check(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
         guard let policy = try HeldPolicy.read(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
-            throw Complaint(
+            throw CommandError(
                 "the policy in force doesn't name the key \(key.keyID.hex) in freshness",
                 fix: "add freshness: {keys: [self]} to it, and apply it")
         }

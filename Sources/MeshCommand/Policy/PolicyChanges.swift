@@ -37,7 +37,7 @@ struct PolicyChanges {
     /// - Parameter replaces: as `mesh policy apply --replace`.
     init(
         to given: CompiledPolicyFile, _ paths: MeshPaths, replaces: Bool = false
-    ) throws(Complaint) {
+    ) throws(CommandError) {
         let current = try HeldPolicy.read(paths)
         var file = given
         if !replaces, let held = PolicyDocument.joined(try HeldPolicy.all(paths)) {
@@ -50,13 +50,13 @@ struct PolicyChanges {
     }
 
     /// From no policy at all to the one in force.
-    init(of current: SignedPolicy, _ paths: MeshPaths) throws(Complaint) {
+    init(of current: SignedPolicy, _ paths: MeshPaths) throws(CommandError) {
         try self.init(from: nil, to: current.document, paths)
     }
 
     private init(
         from current: SignedPolicy?, to next: PolicyDocument, _ paths: MeshPaths
-    ) throws(Complaint) {
+    ) throws(CommandError) {
         self.current = current
         self.next = next
         let instances = try Instance.all(in: paths)
@@ -110,7 +110,7 @@ struct PolicyChanges {
         var permitted: [PolicyQuestion] = []
         for caller in configurations {
             for callee in configurations {
-                for port in callee.serves where Rehearsal.permits(caller, callee, port) {
+                for port in callee.serves where DecisionPreview.permits(caller, callee, port) {
                     guard seen.insert("\(caller.workload) \(callee.workload) \(port)").inserted else {
                         continue
                     }
@@ -163,24 +163,24 @@ struct PolicyChanges {
         }
         guard let outside = PolicySubject.outside else { return nil }
         var question = PolicyQuestion(from: outside, to: to, port: port)
-        if let door = try? WorkloadName(argument: instance.workload), door != to.workload {
-            question.beside = [PolicyQuestion(from: outside, to: PolicySubject(door), port: port)]
+        if let portRelay = try? WorkloadName(argument: instance.workload), portRelay != to.workload {
+            question.beside = [PolicyQuestion(from: outside, to: PolicySubject(portRelay), port: port)]
         }
         return question
     }
 }
 
-extension Rehearsal {
+extension DecisionPreview {
     /// Whether both configurations allow a flow, whatever certificates and policies say.
     static func permits(
         _ caller: WorkloadConfiguration, _ callee: WorkloadConfiguration, _ port: ServicePort
     ) -> Bool {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
-        let (own, other) = (
-            End(configuration: caller, standing: nil), End(configuration: callee, standing: nil)
-        )
-        return Rehearsal.caller(own, calls: callee.workload, knownAs: nil, port: port, at: now).isAllowed
-            && Rehearsal.callee(other, isCalledBy: caller.workload, knownAs: nil, port: port, at: now)
+        let own = End(configuration: caller, standing: nil)
+        let other = End(configuration: callee, standing: nil)
+        return DecisionPreview.caller(own, calls: callee.workload, knownAs: nil, port: port, at: now)
+            .isAllowed
+            && DecisionPreview.callee(other, isCalledBy: caller.workload, knownAs: nil, port: port, at: now)
                 .isAllowed
     }
 }
@@ -208,17 +208,19 @@ extension PolicyChanges {
 
     var isAudit: Bool { next.mode == .audit }
 
-    func answer(json isJSON: Bool, exitCode: Int32 = 0) -> Answer {
-        Answer(text: isJSON ? "\(json)\n" : text, exitCode: exitCode)
+    func answer(json isJSON: Bool, exitCode: Int32 = 0) -> CommandOutput {
+        CommandOutput(text: isJSON ? "\(json)\n" : text, exitCode: exitCode)
     }
 
     private var ruleChanges: (added: [String], removed: [String]) {
         func rules(_ document: PolicyDocument) -> [String] {
             (document.rules + document.channelRules).map(PolicyText.rule)
         }
-        let (old, new) = (current.map { rules($0.document) } ?? [], rules(next))
-        let (olds, news) = (Set(old), Set(new))
-        return (new.filter { !olds.contains($0) }, old.filter { !news.contains($0) })
+        let old = current.map { rules($0.document) } ?? []
+        let new = rules(next)
+        let olds = Set(old)
+        let updates = Set(new)
+        return (new.filter { !olds.contains($0) }, old.filter { !updates.contains($0) })
     }
 
     private var text: String {

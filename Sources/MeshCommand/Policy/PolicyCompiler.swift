@@ -192,17 +192,17 @@ struct PolicyCompiler {
             let parts = problem.description.split(separator: "; ", maxSplits: 1).map(String.init)
             problems.append(
                 ConfigurationProblem(
-                    line: line(of: problem.place), parts[0],
+                    line: line(of: problem.location), parts[0],
                     fix: parts.count > 1 ? parts[1] : "correct it, or remove it"))
         }
     }
 
-    /// - Parameter place: `deny[3] "name"` or `locks[0]`.
-    private func line(of place: String) -> Int {
-        let number = place.split(separator: "[").dropFirst().first.flatMap { Int($0.prefix { $0 != "]" }) }
+    /// - Parameter location: `deny[3] "name"` or `locks[0]`.
+    private func line(of location: String) -> Int {
+        let number = location.split(separator: "[").dropFirst().first.flatMap { Int($0.prefix { $0 != "]" }) }
         let lines =
-            place.hasPrefix("locks")
-            ? policy.lockLines : place.hasPrefix("channels") ? policy.channelRuleLines : policy.ruleLines
+            location.hasPrefix("locks")
+            ? policy.lockLines : location.hasPrefix("channels") ? policy.channelRuleLines : policy.ruleLines
         guard let number, lines.indices.contains(number) else { return 1 }
         return lines[number]
     }
@@ -281,7 +281,8 @@ extension PolicyCompiler {
         case (nil, let value?):
             let text = try ConfigurationCompiler.text(value, "ttl")
             until =
-                now + (try value.checked { () throws(ConfigurationError) in try PolicyGrammar.span(text) })
+                now
+                + (try value.checked { () throws(ConfigurationError) in try PolicyGrammar.duration(text) })
         default:
             throw ConfigurationProblem(
                 line: item.line, "an entry of locks needs either until or ttl", fix: "write \(example)")

@@ -2,7 +2,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 
-struct PolicyDiff: Verb {
+struct PolicyDiff: Command {
     static let configuration = CommandConfiguration(
         commandName: "diff",
         abstract: "Compare a policy file with the policy in force.",
@@ -19,14 +19,14 @@ struct PolicyDiff: Verb {
     var file: String?
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let changes: PolicyChanges
         if let file {
             changes = try PolicyChanges(to: try PolicyFileArgument.compile(file, paths), paths)
         } else {
             guard let current = try HeldPolicy.read(paths) else {
-                throw Complaint("there is no signed policy yet", fix: "name a file to compare with")
+                throw CommandError("there is no signed policy yet", fix: "name a file to compare with")
             }
             changes = try PolicyChanges(of: current, paths)
         }

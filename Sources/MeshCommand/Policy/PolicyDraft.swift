@@ -17,7 +17,7 @@ struct PolicyDraft {
     private(set) var dropped: [String] = []
 
     /// Begins from all that is held, or from one that only takes away where there is none.
-    init(following paths: MeshPaths) throws(Complaint) {
+    init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
         held = try HeldPolicy.all(paths)
         document =
@@ -31,7 +31,7 @@ struct PolicyDraft {
     }
 
     /// Takes a file's content, in place of what is in force.
-    init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(Complaint) {
+    init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.installed(paths)
         held = try HeldPolicy.all(paths)
         let epoch = held.first?.head.epoch ?? 0
@@ -53,14 +53,14 @@ struct PolicyDraft {
         document.channelRules.removeAll(where: isOver)
     }
 
-    func signed() throws(Complaint) -> SignedPolicy {
+    func signed() throws(CommandError) -> SignedPolicy {
         var document = document
         let isSame = former.map { document.hasRules(of: $0) } ?? false
         document.follow(held, rulesSince: isSame ? nil : WallTime.current())
         do throws(PolicyError) {
             return try document.signed(by: key.key, certificate: key.certificate)
         } catch {
-            throw Complaint("the policy can't be signed: \(error)", fix: "correct it; nothing has changed")
+            throw CommandError("the policy can't be signed: \(error)", fix: "correct it; nothing has changed")
         }
     }
 

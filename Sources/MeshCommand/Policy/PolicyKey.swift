@@ -14,54 +14,56 @@ struct PolicyKey {
     let bundle: TrustBundle
 
     /// The key of this host, its certificate checked against the domain's bundle.
-    static func installed(_ paths: MeshPaths) throws(Complaint) -> PolicyKey {
+    static func installed(_ paths: MeshPaths) throws(CommandError) -> PolicyKey {
         guard let files = try TrustFiles(paths) else {
-            throw Complaint(
-                "there is no trust domain in \(paths.trustFolder) yet", fix: "the first launch makes one")
+            throw CommandError(
+                "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch makes one")
         }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         var problem: String?
-        for folder in paths.keyFolders {
-            do throws(Complaint) { return try PolicyKey(folder, files, revoked) } catch {
+        for directory in paths.keyDirectories {
+            do throws(CommandError) { return try PolicyKey(directory, files, revoked) } catch {
                 problem = problem ?? error.what
             }
         }
-        // A key that an operator has made here once is certified anew where the root is.
+        // A key that an operator has made here once is certified again where the root is.
         if files.hasRootKey, FileStatus(paths.policyCertificateFile) != nil,
-            (try? TrustPolicyKey.certifyAnew(files, paths)) != nil
+            (try? TrustPolicyKey.certifyAgain(files, paths)) != nil
         {
-            return try PolicyKey(paths.policyKeyFolder, files, revoked)
+            return try PolicyKey(paths.policyKeyDirectory, files, revoked)
         }
-        let verb = "mesh trust policy-key"
-        throw Complaint(
+        let subcommand = "mesh trust policy-key"
+        throw CommandError(
             problem ?? "this host has no policy key",
-            fix: files.hasRootKey ? "make one by \(verb)" : OperatingHosts.advice(paths, or: verb))
+            fix: files.hasRootKey ? "make one by \(subcommand)" : OperatingHosts.advice(paths, or: subcommand)
+        )
     }
 
-    private init(_ folder: String, _ files: TrustFiles, _ revoked: Set<[UInt8]>) throws(Complaint) {
-        let (keyFile, certificateFile) = (folder + "/policy.key", folder + "/policy.cert")
+    private init(_ directory: String, _ files: TrustFiles, _ revoked: Set<[UInt8]>) throws(CommandError) {
+        let keyFile = directory + "/policy.key"
+        let certificateFile = directory + "/policy.cert"
         guard FileStatus(keyFile) != nil else {
-            throw Complaint("this host has no policy key (\(keyFile))", fix: "")
+            throw CommandError("this host has no policy key (\(keyFile))", fix: "")
         }
         key = SigningKeyPair(seed: try KeyFiles.key(keyFile))
         guard FileStatus(certificateFile) != nil else {
-            throw Complaint(
+            throw CommandError(
                 "the policy key of this host isn't certified yet: have its request signed, and install the result by"
                     + " --install", fix: "")
         }
         let bytes = try FileContent.read(certificateFile, atMost: Limits.certificateBytesMaximum + 1)
         do { certificate = try Certificate(canonical: bytes) } catch {
-            throw Complaint("\(certificateFile) isn't a certificate: \(error)", fix: "")
+            throw CommandError("\(certificateFile) isn't a certificate: \(error)", fix: "")
         }
         if let objection = PolicyKey.objection(certificate, key.publicKey, files.bundle, revoked) {
-            throw Complaint("\(certificateFile) can't be used: \(objection)", fix: "")
+            throw CommandError("\(certificateFile) can't be used: \(objection)", fix: "")
         }
         bundle = files.bundle
     }
 
     /// This host's, made where it is missing or was revoked.
-    static func pair(_ paths: MeshPaths) throws(Complaint) -> SigningKeyPair {
-        try KeyFiles.makeFolder(paths.policyKeyFolder)
+    static func pair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
+        try KeyFiles.makeDirectory(paths.policyKeyDirectory)
         if FileStatus(paths.policyKeyFile) != nil {
             let pair = SigningKeyPair(seed: try KeyFiles.key(paths.policyKeyFile))
             if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }

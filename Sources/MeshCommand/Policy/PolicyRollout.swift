@@ -86,12 +86,12 @@ struct PolicyRollout {
     /// What a command says of it.
     ///
     /// - Parameter what: what has been done, as the first words of the line.
-    func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> Answer {
+    func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> CommandOutput {
         let exitCode: Int32 = isDone && unwritten == nil ? 0 : 1
         let lost = unwritten.map {
             "mesh: \($0) can't be written, so a restart of this host may lose the change; make room on that disk\n"
         }
-        if isJSON { return Answer(text: "\(json)\n", exitCode: exitCode, warning: lost ?? "") }
+        if isJSON { return CommandOutput(text: "\(json)\n", exitCode: exitCode, warning: lost ?? "") }
         var lines = ["\(what): epoch \(policy.head.epoch), \(policy.head.hash.prefix(8).hex)"]
         if waitsOnDisk {
             lines.append("no node runs here; the next one takes it from the disk")
@@ -106,7 +106,7 @@ struct PolicyRollout {
             "mesh: \(place.workload) (\(place.instance.prefix(8))) doesn't decide by it yet: \(place.problem);"
                 + " see its sidecar.log\n"
         }
-        return Answer(
+        return CommandOutput(
             text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode,
             warning: missing.joined() + (lost ?? ""))
     }

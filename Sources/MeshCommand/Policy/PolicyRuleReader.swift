@@ -23,8 +23,12 @@ struct PolicyRuleReader {
         let action: PolicyRule.Action
         let body: YAMLValue
         switch (values["allow"], values["deny"]) {
-        case (let value?, nil): (action, body) = (.allow, value)
-        case (nil, let value?): (action, body) = (.deny, value)
+        case (let value?, nil):
+            action = .allow
+            body = value
+        case (nil, let value?):
+            action = .deny
+            body = value
         default:
             throw ConfigurationProblem(
                 line: item.line, "a rule neither allows nor denies, or does both",

@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-struct PolicyShow: Verb {
+struct PolicyShow: Command {
     static let configuration = CommandConfiguration(
         commandName: "show", abstract: "Show the policy in force, as a file that mesh policy apply takes.",
         discussion: """
@@ -15,12 +15,12 @@ struct PolicyShow: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let all = try HeldPolicy.all(paths)
         let held = all.standing
         guard let policy = held.first, let document = PolicyDocument.joined(held) else {
-            return Answer(
+            return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["epoch": .number(0), "hash": .null]))\n"
                     : "There is no signed policy yet: each workload's own configuration decides.\n",
@@ -28,7 +28,9 @@ struct PolicyShow: Verb {
         }
         let others = try Instance.all(in: paths).filter { $0.policyHead != all.first?.head }
         let exitCode: Int32 = others.isEmpty ? 0 : 1
-        if options.json { return Answer(text: "\(json(policy, document, others))\n", exitCode: exitCode) }
+        if options.json {
+            return CommandOutput(text: "\(json(policy, document, others))\n", exitCode: exitCode)
+        }
         var head = """
             # epoch \(policy.head.epoch), \(policy.head.hash.hex)
             # issued \(WallClock.rfc3339(Int(policy.document.issuedAt.seconds))) with the key \
@@ -49,7 +51,7 @@ struct PolicyShow: Verb {
             let stated = instance.policyHead.map { "\($0)" } ?? "none"
             head += Table.visible("# \(instance.workload) (\(instance.label)) states \(stated)") + "\n"
         }
-        return Answer(text: head + PolicyText.file(document), exitCode: exitCode)
+        return CommandOutput(text: head + PolicyText.file(document), exitCode: exitCode)
     }
 
     private func json(_ policy: SignedPolicy, _ document: PolicyDocument, _ others: [Instance]) -> JSON {

@@ -5,7 +5,7 @@ import Identity
 import SidecarProtocol
 import Workloads
 
-struct PolicyTest: Verb {
+struct PolicyTest: Command {
     static let configuration = CommandConfiguration(
         commandName: "test",
         abstract: "Check a policy file against this host's workloads, without applying it.",
@@ -31,8 +31,8 @@ struct PolicyTest: Verb {
         }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let file = try PolicyFileArgument.compile(source.file, paths)
         let changes = try PolicyChanges(to: file, paths)
         if let from, let to { return try verdict(from, to, changes) }
@@ -42,11 +42,11 @@ struct PolicyTest: Verb {
         return answer
     }
 
-    private func verdict(_ from: String, _ to: String, _ changes: PolicyChanges) throws -> Answer {
+    private func verdict(_ from: String, _ to: String, _ changes: PolicyChanges) throws -> CommandOutput {
         let caller = try WorkloadName(argument: from)
         guard case .workload(let callee, let port) = try Destination(parsing: to, namespace: caller.namespace)
         else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(to)\" is outside the mesh, of which policies don't speak", fix: "see mesh explain",
                 exitCode: 64)
         }
@@ -62,14 +62,14 @@ struct PolicyTest: Verb {
             }
         }
         guard let verdict = denied ?? allowed else {
-            throw Complaint("\"\(from)\" and \(to) name no instances", fix: "see mesh ps", exitCode: 64)
+            throw CommandError("\"\(from)\" and \(to) name no instances", fix: "see mesh ps", exitCode: 64)
         }
         return said(verdict, caller, callee, port, isAudit: changes.isAudit)
     }
 
     private func said(
         _ verdict: PolicyVerdict, _ from: WorkloadName, _ to: WorkloadName, _ port: ServicePort, isAudit: Bool
-    ) -> Answer {
+    ) -> CommandOutput {
         let exitCode: Int32 = verdict.isAllowed ? 0 : 3
         let rule = verdict.rule ?? "no rule: both configurations decide"
         if options.json {
@@ -79,10 +79,10 @@ struct PolicyTest: Verb {
                 "allowed": .bool(verdict.isAllowed), "rule": verdict.rule.map(JSON.text) ?? .null,
                 "audit": .bool(isAudit),
             ])
-            return Answer(text: "\(facts)\n", exitCode: exitCode)
+            return CommandOutput(text: "\(facts)\n", exitCode: exitCode)
         }
         let word = verdict.isAllowed ? "allowed" : isAudit ? "would be denied (audit)" : "denied"
-        return Answer(
+        return CommandOutput(
             text: Table.visible("\(word): \(from) -> \(to):\(port), by \(rule)") + "\n", exitCode: exitCode)
     }
 }

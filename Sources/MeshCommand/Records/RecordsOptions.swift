@@ -3,7 +3,7 @@ import Glibc
 import Inspection
 import Workloads
 
-/// Which records files a verb reads.
+/// Which records files a command reads.
 struct RecordsOptions: ParsableArguments {
     @Option(
         name: .customLong("records"),
@@ -11,10 +11,10 @@ struct RecordsOptions: ParsableArguments {
             "Another directory of records to read too, such as another user's or one copied from another host; "
                 + "may be repeated.", valueName: "dir"),
         completion: .directory)
-    var folders: [String] = []
+    var directories: [String] = []
 
     /// All of the mesh's, and those that are named, each file once.
     func files(_ paths: MeshPaths) -> [StoredRecords] {
-        StoredRecords.all(in: paths, and: folders)
+        StoredRecords.all(in: paths, and: directories)
     }
 }

@@ -6,7 +6,7 @@ import Inspection
 import Primitives
 import Workloads
 
-struct RecordsVerify: Verb {
+struct RecordsVerify: Command {
     static let configuration = CommandConfiguration(
         commandName: "verify",
         abstract: "Check records files for tampering.",
@@ -42,10 +42,10 @@ struct RecordsVerify: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let written = LinesWritten(in: options.place.paths)
+    func answer() throws -> CommandOutput {
+        let written = LinesWritten(in: options.directories.paths)
         let bundles = try bundles()
-        let verdicts = try series().map { (series) throws(Complaint) in
+        let verdicts = try series().map { (series) throws(CommandError) in
             try SeriesVerdict(
                 OpenSeries(series.base), written: written.count(of: series), bundles: bundles,
                 mustEnd: strict && !written.runs(series))
@@ -54,17 +54,17 @@ struct RecordsVerify: Verb {
         let json = JSON.object(["intact": .bool(isIntact), "series": .list(verdicts.map(\.json))])
         let text =
             verdicts.isEmpty ? "There are no records.\n" : verdicts.map(\.text).joined()
-        return Answer(text: options.json ? "\(json)\n" : text, exitCode: isIntact ? 0 : 1)
+        return CommandOutput(text: options.json ? "\(json)\n" : text, exitCode: isIntact ? 0 : 1)
     }
 
     /// The trust domain's own, where there is one, and those that are named.
-    private func bundles() throws(Complaint) -> [TrustBundle] {
-        let own = options.place.paths.trustBundleFile
+    private func bundles() throws(CommandError) -> [TrustBundle] {
+        let own = options.directories.paths.trustBundleFile
         let paths = (FileStatus(own) == nil ? [] : [own]) + bundleFiles
-        return try paths.map { (path) throws(Complaint) in
+        return try paths.map { (path) throws(CommandError) in
             let bytes = try FileContent.read(path, atMost: Limits.trustBundleBytesMaximum + 1)
             do { return try TrustBundle(canonical: bytes) } catch {
-                throw Complaint(
+                throw CommandError(
                     "\(path) isn't a trust bundle: \(error)",
                     fix: "name a copy of a state directory's trust/bundle",
                     exitCode: 2)
@@ -72,15 +72,15 @@ struct RecordsVerify: Verb {
         }
     }
 
-    private func series() throws(Complaint) -> [RecordSeries] {
-        let files = StoredRecords.all(in: options.place.paths)
+    private func series() throws(CommandError) -> [RecordSeries] {
+        let files = StoredRecords.all(in: options.directories.paths)
         guard let subject else { return RecordSeries.all(of: files) }
-        if let status = FileStatus(subject), !status.isFolder { return [RecordSeries(holding: subject)] }
+        if let status = FileStatus(subject), !status.isDirectory { return [RecordSeries(holding: subject)] }
         let found = RecordSeries.all(of: files.filter { $0.isCalled(subject) })
         guard !found.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(subject)\" is neither a records file nor a workload with records in "
-                    + "\(options.place.paths.state)/records",
+                    + "\(options.directories.paths.state)/records",
                 fix: "name one of \(Set(files.map(\.workload)).sorted().joined(separator: ", "))",
                 exitCode: 2)
         }
@@ -95,14 +95,16 @@ struct LinesWritten {
     private var running: Set<String> = []
 
     init(in paths: MeshPaths) {
-        let folders = entries(of: paths.instancesFolder)
+        let directories = entries(of: paths.instancesDirectory)
         let answers = AdminClient.ask(
-            folders.map { ("\(paths.instancesFolder)/\($0)/\(MeshPaths.adminSocketName)", .get("/metrics")) })
-        for (folder, answer) in zip(folders, answers) {
+            directories.map {
+                ("\(paths.instancesDirectory)/\($0)/\(MeshPaths.adminSocketName)", .get("/metrics"))
+            })
+        for (directory, answer) in zip(directories, answers) {
             let name = "mesh_records_lines_total "
             let line = (try? answer.get())?.text.split(separator: "\n").first { $0.hasPrefix(name) }
-            if (try? answer.get()) != nil { running.insert(folder) }
-            counts[folder] = line.flatMap { Int($0.dropFirst(name.count)) }
+            if (try? answer.get()) != nil { running.insert(directory) }
+            counts[directory] = line.flatMap { Int($0.dropFirst(name.count)) }
         }
     }
 
@@ -128,7 +130,7 @@ struct SeriesVerdict {
     ///   - mustEnd: whether an end without its signature is a finding.
     init(
         _ open: OpenSeries, written: Int?, bundles: [TrustBundle], mustEnd: Bool
-    ) throws(Complaint) {
+    ) throws(CommandError) {
         series = open.series
         var chain = RecordChain(mayLackBeginning: series.mayLackBeginning)
         var signatures = RecordSignatures(
@@ -218,7 +220,7 @@ struct SeriesVerdict {
                 + (file == found.file ? "" : " of \(name(file))")
         case .unreadable: return "not a record with its hash: the line was changed or put in"
         case .torn: return "a part of a line: cut off, or torn when the sidecar or the machine died"
-        case .begunAnew:
+        case .begunAgain:
             return
                 "the chain starts over: lines are missing, or a replaced sidecar didn't find where to go on"
         }

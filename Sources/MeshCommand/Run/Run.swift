@@ -27,7 +27,7 @@ struct Run: ParsableCommand {
 
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var hosts: ViewOptions
-    @OptionGroup var place: PlaceOptions
+    @OptionGroup var directories: DirectoryOptions
 
     @Argument(help: "The service, or a workload as mesh ps shows it.") var service: String
 
@@ -37,10 +37,10 @@ struct Run: ParsableCommand {
     var command: [String] = []
 
     func run() throws {
-        let paths = place.paths
-        var (configuration, folder) = try found(paths)
+        let paths = directories.paths
+        var (configuration, directory) = try found(paths)
         try runElsewhere(configuration.workload)
-        try OwnedNames.refuse(volumesOf: configuration, place.value)
+        try OwnedNames.refuse(volumesOf: configuration, directories.value)
         configuration.publish = []
         configuration.accepts = []
         configuration.serves = []
@@ -61,38 +61,38 @@ struct Run: ParsableCommand {
         let file = "\(paths.state)/runs/\(name.namespace).\(name.name).yaml"
         try Run.write(YAMLText.file(configuration), to: file)
         guard let launcher = ProgramSearch.own("mesh-launch") else {
-            throw Complaint(
+            throw CommandError(
                 "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together",
                 exitCode: OrderedRun.ownFailure)
         }
-        // Folders that were named by options are the launch's, too.
+        // Directories that were named by options are the launch's, too.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
-        chdir(folder)
+        chdir(directory)
         let arguments = ([launcher, "--config", file, "--join"] + (words.isEmpty ? [] : ["--"] + words)).map {
             strdup($0)
         }
         execv(launcher, arguments + [nil])
-        throw Complaint(
+        throw CommandError(
             "\(launcher) can't be executed: \(errorText(errno))", fix: "check its permissions", exitCode: 126)
     }
 
     /// Returns only where it is to run here.
     private func runElsewhere(_ name: WorkloadName) throws {
         do {
-            guard let target = try ProgramTarget(toRun: name, hosts, place.paths) else { return }
+            guard let target = try ProgramTarget(toRun: name, hosts, directories.paths) else { return }
             var order = ProgramOrder(
                 words: command.dropFirst(command.first == "--" ? 1 : 0).map { Array($0.utf8) })
             order.hasTerminal = isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
             order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
-            try RemoteProgram.run(.run, order, isInteractive: true, at: target, place.paths)
-        } catch let complaint as Complaint {
-            throw Complaint(complaint.what, fix: complaint.fix, exitCode: OrderedRun.ownFailure)
+            try RemoteProgram.run(.run, order, isInteractive: true, at: target, directories.paths)
+        } catch let failure as CommandError {
+            throw CommandError(failure.what, fix: failure.fix, exitCode: OrderedRun.ownFailure)
         }
     }
 
-    private func found(_ paths: MeshPaths) throws -> (WorkloadConfiguration, folder: String) {
-        if let files = try? ComposeFolder.named([], compose.value) {
+    private func found(_ paths: MeshPaths) throws -> (WorkloadConfiguration, directory: String) {
+        if let files = try? ComposeDirectory.named([], compose.value) {
             let applied = try project(files, paths)
             for workload in applied.workloads {
                 guard
@@ -100,18 +100,18 @@ struct Run: ParsableCommand {
                         ?? workload.configuration(ofService: service)
                 else { continue }
                 try applied.compose?.refuse()
-                try ComposeNeeds(paths: paths, isAnew: false).complete([workload], among: applied.workloads)
-                return (configuration, workload.spec.folder)
+                try ComposeNeeds(paths: paths, isFresh: false).complete([workload], among: applied.workloads)
+                return (configuration, workload.spec.directory)
             }
             guard compose.file.isEmpty else {
                 let names = applied.workloads.compactMap(\.compose?.service)
-                throw Complaint(
+                throw CommandError(
                     "there is no service \"\(service)\" in \(compose.file[0])",
                     fix: "use one of: \(names.joined(separator: ", "))", exitCode: OrderedRun.ownFailure)
             }
         }
-        guard let runner = try RunnerClient.ofKept(place.value) else {
-            throw Complaint(
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) else {
+            throw CommandError(
                 "no compose file here has a service \"\(service)\", and no managed workload has that name",
                 fix: "name the file by -f", exitCode: OrderedRun.ownFailure)
         }
@@ -120,32 +120,32 @@ struct Run: ParsableCommand {
         guard let spec = StoredOrders.spec(of: name, in: runner.paths),
             let configuration = spec.readConfiguration()
         else {
-            throw Complaint(
+            throw CommandError(
                 "the spec of \(name) can't be read", fix: "apply its file again",
                 exitCode: OrderedRun.ownFailure)
         }
-        return (configuration, spec.folder)
+        return (configuration, spec.directory)
     }
 
     /// With the profiles of the service that is named.
     private func project(_ files: [String], _ paths: MeshPaths) throws -> AppliedFiles {
         let domain = TrustFiles.ownDomain(paths)
-        let applied = try AppliedFiles(files, trustDomain: domain, options: compose, place: paths)
+        let applied = try AppliedFiles(files, trustDomain: domain, options: compose, directories: paths)
         guard let profile = applied.compose?.plan.missingProfiles(of: service), !profile.isEmpty else {
             return applied
         }
         var options = compose
         options.profile += profile
-        return try AppliedFiles(files, trustDomain: domain, options: options, place: paths)
+        return try AppliedFiles(files, trustDomain: domain, options: options, directories: paths)
     }
 
-    /// One file a service: the next run writes it anew.
-    private static func write(_ text: String, to path: String) throws(Complaint) {
-        let folder = FilePath.folder(of: path)
-        mkdir(folder, 0o700)
+    /// One file a service: the next run writes it again.
+    private static func write(_ text: String, to path: String) throws(CommandError) {
+        let directory = FilePath.directory(of: path)
+        mkdir(directory, 0o700)
         let draft = "\(path).\(getpid())"
         do { try FileBytes.replace(path, with: Array(text.utf8), isDurable: false, draft: draft) } catch {
-            throw Complaint(
+            throw CommandError(
                 "\(path) can't be written: \(errorText(error.code))", fix: "check its directory",
                 exitCode: OrderedRun.ownFailure)
         }

@@ -88,7 +88,8 @@ enum CommandList {
         var (text, line) = ("", "  " + term + String(repeating: " ", count: max(1, 23 - term.count)))
         for word in meaning.split(separator: " ") {
             if line.count + word.count >= 80 {
-                (text, line) = (text + line + "\n", String(repeating: " ", count: 25))
+                text = text + line + "\n"
+                line = String(repeating: " ", count: 25)
             }
             line += " " + word
         }

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-struct Split: Verb {
+struct Split: Command {
     static let configuration = CommandConfiguration(
         commandName: "split",
         abstract: "Divide a workload's flows among its versions: mesh policy split web 1.4=95 2.0=5.",
@@ -27,15 +27,15 @@ struct Split: Verb {
         guard !clear || shares.isEmpty else { throw ValidationError("--clear and shares exclude each other") }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let name = try WorkloadName(argument: workload)
         let given = try SplitGrammar.shares(shares)
         guard clear || !given.isEmpty else { return try SplitReport(name, paths).answer(json: options.json) }
         var draft = try PolicyDraft(following: paths)
         if clear, !draft.document.splits.contains(where: { $0.workload == name }) {
             let others = draft.document.splits.map(\.workload.description).joined(separator: ", ")
-            throw Complaint(
+            throw CommandError(
                 "\(name) has no shares", fix: others.isEmpty ? "nothing has" : "there are some of \(others)")
         }
         draft.document.splits.removeAll { $0.workload == name }
@@ -49,7 +49,7 @@ struct Split: Verb {
 }
 
 enum SplitGrammar {
-    static func shares(_ words: [String]) throws(Complaint) -> [TrafficSplit.Share] {
+    static func shares(_ words: [String]) throws(CommandError) -> [TrafficSplit.Share] {
         var shares: [TrafficSplit.Share] = []
         for word in words {
             let parts = word.split(separator: "=", omittingEmptySubsequences: false).map(String.init)
@@ -57,22 +57,22 @@ enum SplitGrammar {
             guard parts.count == 2, let version = VersionPrefix(parts[0]), let weight = UInt32(number),
                 weight <= 1_000_000
             else {
-                throw Complaint(
+                throw CommandError(
                     "\"\(word)\" is no share", fix: "write VERSION=SHARE with a whole number, such as 2.0=5",
                     exitCode: 64)
             }
             guard !shares.contains(where: { VersionPrefix($0.version) == version }) else {
-                throw Complaint("\(parts[0]) stands twice", fix: "give it one share", exitCode: 64)
+                throw CommandError("\(parts[0]) stands twice", fix: "give it one share", exitCode: 64)
             }
             shares.append(.init(parts[0], weight))
         }
         guard shares.isEmpty || shares.contains(where: { $0.weight > 0 }) else {
-            throw Complaint(
+            throw CommandError(
                 "no version has a share", fix: "give one at least more than 0, or end it with --clear",
                 exitCode: 64)
         }
         guard shares.count <= Limits.splitSharesMaximum else {
-            throw Complaint(
+            throw CommandError(
                 "\(shares.count) versions are too many", fix: "name \(Limits.splitSharesMaximum) at most",
                 exitCode: 64)
         }

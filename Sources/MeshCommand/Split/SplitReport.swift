@@ -60,31 +60,32 @@ struct SplitReport {
     /// Names each version that nobody runs, and each that runs and gets nothing.
     func warning(of shares: [TrafficSplit.Share]) -> String {
         let place = VersionShares(TrafficSplit(name, shares, since: WallTime(seconds: 0)))
-        let taken = Set(running.compactMap { place.place(of: VersionPrefix(stated: $0)) })
+        let taken = Set(running.compactMap { place.position(of: VersionPrefix(stated: $0)) })
         let versions = running.sorted().joined(separator: ", ")
         let missing = shares.indices.filter { !taken.contains($0) && shares[$0].weight > 0 }.map {
             "mesh: no instance of \(name) with version \(shares[$0].version) is known here, and its share goes to the "
                 + "others; " + (versions.isEmpty ? "none runs" : "there are \(versions)")
         }
-        let idle = running.sorted().filter { place.place(of: VersionPrefix(stated: $0)) == nil }.map {
+        let idle = running.sorted().filter { place.position(of: VersionPrefix(stated: $0)) == nil }.map {
             "mesh: version \($0) of \(name) runs, and gets no flows"
         }
         return (missing + idle).map { Table.visible($0) + "\n" }.joined()
     }
 
-    func answer(json isJSON: Bool) throws -> Answer {
+    func answer(json isJSON: Bool) throws -> CommandOutput {
         guard let split else {
-            throw Complaint(
+            throw CommandError(
                 "\(name) has no shares: any of its instances takes any flow",
                 fix: "give some with mesh policy split \(name.name) 1.4=95 2.0=5")
         }
         let place = VersionShares(split)
         func seen(_ index: Int) -> Int {
-            let own = opened.filter { place.place(of: VersionPrefix(stated: $0.key)) == index }.values
+            let own = opened.filter { place.position(of: VersionPrefix(stated: $0.key)) == index }.values
             return max(own.reduce(0) { $0 + $1.atCaller }, own.reduce(0) { $0 + $1.atCallee })
         }
         let counts = split.shares.indices.map(seen)
-        let (all, whole) = (counts.reduce(0, +), split.shares.reduce(0) { $0 + Int($1.weight) })
+        let all = counts.reduce(0, +)
+        let whole = split.shares.reduce(0) { $0 + Int($1.weight) }
         if isJSON {
             let list = split.shares.indices.map { index in
                 JSON.object([
@@ -92,12 +93,12 @@ struct SplitReport {
                     "weight": .number(Int(split.shares[index].weight)), "flows": .number(counts[index]),
                 ])
             }
-            return Answer(
+            return CommandOutput(
                 text: "\(JSON.object(["workload": .text(name.description), "shares": .list(list)]))\n")
         }
         var table = Table(["VERSION", ">SHARE", ">SEEN", ">FLOWS", "LEFT OUT"])
         for index in split.shares.indices {
-            let why = leftOut.first { place.place(of: VersionPrefix(stated: $0.key)) == index }?.value
+            let why = leftOut.first { place.position(of: VersionPrefix(stated: $0.key)) == index }?.value
             table.add([
                 split.shares[index].version,
                 SplitGrammar.percent(Int(split.shares[index].weight), of: whole),
@@ -105,6 +106,6 @@ struct SplitReport {
                 why.map { "an instance \($0)" } ?? "",
             ])
         }
-        return Answer(text: table.text, warning: warning(of: split.shares))
+        return CommandOutput(text: table.text, warning: warning(of: split.shares))
     }
 }

@@ -5,21 +5,22 @@ import SystemIO
 
 /// The file of an export: new, for its owner's eyes, and on disk when it is said to be written.
 enum StateExportFile {
-    static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
+    static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes) } catch {
             let reason: String = errorText(error.code)
             switch error.call {
-            case "open": throw Complaint("\(path) can't be made: \(reason)", fix: "name a new file")
-            case "fsync": throw Complaint("\(path) can't be made durable: \(reason)", fix: "check the disk")
-            default: throw Complaint("\(path) can't be written: \(reason)", fix: "make room on the disk")
+            case "open": throw CommandError("\(path) can't be made: \(reason)", fix: "name a new file")
+            case "fsync":
+                throw CommandError("\(path) can't be made durable: \(reason)", fix: "check the disk")
+            default: throw CommandError("\(path) can't be written: \(reason)", fix: "make room on the disk")
             }
         }
     }
 
-    static func read(_ path: String) throws(Complaint) -> StateContents {
+    static func read(_ path: String) throws(CommandError) -> StateContents {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else {
-            throw Complaint(
+            throw CommandError(
                 "\(path) can't be read: \(errorText(errno))", fix: "check its name and permissions",
                 exitCode: 2)
         }
@@ -27,7 +28,7 @@ enum StateExportFile {
         // Its beginning is judged first: it may be anything, of any size.
         var bytes = try FileContent.read(file, named: path, atMost: StateHeader.bytes)
         guard let header = StateHeader(bytes), header.kind == .export else {
-            throw Complaint(
+            throw CommandError(
                 "\(path) is no export of a state", fix: "name a file that mesh state export wrote",
                 exitCode: 2)
         }
@@ -51,7 +52,7 @@ enum StateExportFile {
         return contents
     }
 
-    private static func damaged(_ path: String, _ error: StateExportReader.Malformed) -> Complaint {
-        Complaint("\(path): \(error)", fix: "take another export", exitCode: 2)
+    private static func damaged(_ path: String, _ error: StateExportReader.Malformed) -> CommandError {
+        CommandError("\(path): \(error)", fix: "take another export", exitCode: 2)
     }
 }

@@ -4,7 +4,7 @@ import Identity
 import StateFiles
 import Workloads
 
-struct StateInit: Verb {
+struct StateInit: Command {
     static let configuration = CommandConfiguration(
         commandName: "init",
         abstract: "Create a workload's strong state on this host.",
@@ -21,25 +21,26 @@ struct StateInit: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let workload = try StateSubject(subject, in: paths).workload()
-        let folder = paths.stateDataFolder(workload)
+        let directory = paths.stateDataDirectory(workload)
         let isNew: Bool
         do {
-            // It makes the folder, and those above it.
-            _ = try StateFolder(path: folder)
-            isNew = try GroupFile.allow(in: folder)
+            // It makes the directory, and those above it.
+            _ = try StateDirectory(path: directory)
+            isNew = try GroupFile.allow(in: directory)
         } catch {
-            throw Complaint(error)
+            throw CommandError(error)
         }
         guard isNew else {
-            throw Complaint(
-                "\(workload) has a strong state here already", fix: "start it; or move \(folder) away first",
+            throw CommandError(
+                "\(workload) has a strong state here already",
+                fix: "start it; or move \(directory) away first",
                 exitCode: 2)
         }
         let json = JSON.object(["workload": .text(workload.description)])
-        return Answer(
+        return CommandOutput(
             text: options.json
                 ? "\(json)\n" : "the next replica of \(workload) that starts on this host begins its state\n")
     }

@@ -5,7 +5,7 @@ import ReplicatedState
 import StateFiles
 import Workloads
 
-struct StateRecover: Verb {
+struct StateRecover: Command {
     static let configuration = CommandConfiguration(
         commandName: "recover",
         abstract: "Rebuild a strong state from a surviving replica.",
@@ -25,69 +25,70 @@ struct StateRecover: Verb {
     var subject: String
 
     @Flag(name: .customLong("dry-run"), help: "Only say which replica it would be, and how far its log goes.")
-    var isTrial = false
+    var isDryRun = false
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let text = StateSubject(subject, in: paths)
         let workload = try text.workload()
         let files = try StateGroup.files(of: workload, .strong, paths)
         let slots = try text.slots()
         let (slot, contents, end) = try furthest(of: slots, files)
-        let place = "entry \(end.index) of term \(end.term)"
-        var report = "\(slot): the log goes to \(place)\n"
+        let location = "entry \(end.index) of term \(end.term)"
+        var report = "\(slot): the log goes to \(location)\n"
         var moved: [String] = []
-        if !isTrial {
-            let folder = paths.stateDataFolder(workload)
+        if !isDryRun {
+            let directory = paths.stateDataDirectory(workload)
             for old in slots { moved.append(try move(old)) }
-            var log = try StateLogRun("\(folder)/slot-0", StateLogConfiguration(group: files, fsync: .none))
-            try StateBeginning(kind: .strong, files: files).write(contents, to: &log, beneath: folder)
+            var log = try StateLogRun(
+                "\(directory)/slot-0", StateLogConfiguration(group: files, fsync: .none))
+            try InitialState(kind: .strong, files: files).write(contents, to: &log, beneath: directory)
             report =
-                "\(workload) starts over with the data of \(slot), up to \(place); start it\n"
+                "\(workload) starts over with the data of \(slot), up to \(location); start it\n"
                 + moved.map { "kept: \($0)\n" }.joined()
         }
         let json = JSON.object([
             "replica": .text(slot), "entry": .number(String(end.index)), "term": .number(String(end.term)),
             "kept": .list(moved.map { .text($0) }),
         ])
-        return Answer(text: options.json ? "\(json)\n" : report)
+        return CommandOutput(text: options.json ? "\(json)\n" : report)
     }
 
     private func furthest(
         of slots: [String], _ files: StateGroup
-    ) throws(Complaint) -> (String, StateContents, RaftPosition) {
+    ) throws(CommandError) -> (String, StateContents, RaftPosition) {
         var best: (String, StateContents, RaftPosition)?
         for slot in slots {
-            let folder: StateFolder
-            do { folder = try StateFolder(path: slot) } catch {
-                throw Complaint(error)
+            let directory: StateDirectory
+            do { directory = try StateDirectory(path: slot) } catch {
+                throw CommandError(error)
             }
             let found = try? StateVerifier.contents { operation throws(DiskFailure) in
-                try folder.perform(operation)
+                try directory.perform(operation)
             }
             guard let found, found.group == files, let end = found.end else { continue }
             if best.map({ $0.2 < end }) ?? true { best = (slot, found, end) }
         }
         guard let best else {
-            throw Complaint(
+            throw CommandError(
                 "none of the replicas here has a strong state that can be read",
                 fix: "see `mesh state verify \(subject)`", exitCode: 2)
         }
         return best
     }
 
-    private func move(_ folder: String) throws(Complaint) -> String {
+    private func move(_ directory: String) throws(CommandError) -> String {
         for number in 1... {
-            let target = folder.replacing("/slot-", with: "/before-recovery-\(number)-slot-")
+            let target = directory.replacing("/slot-", with: "/before-recovery-\(number)-slot-")
             guard FileStatus(target) == nil else { continue }
-            guard rename(folder, target) == 0 else {
-                throw Complaint(
-                    "\(folder) can't be moved: \(errorText(errno))", fix: "check its directory's owner")
+            guard rename(directory, target) == 0 else {
+                throw CommandError(
+                    "\(directory) can't be moved: \(errorText(errno))", fix: "check its directory's owner")
             }
             return target
         }
-        return folder
+        return directory
     }
 }

@@ -2,7 +2,7 @@ import ArgumentParser
 import HostSupport
 import ReplicatedState
 
-struct StateRepair: Verb {
+struct StateRepair: Command {
     static let configuration = CommandConfiguration(
         commandName: "repair",
         abstract: "Truncate a replica's log at its first damaged record.",
@@ -20,10 +20,10 @@ struct StateRepair: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let slot = try StateSubject(subject, in: options.place.paths).slot()
+    func answer() throws -> CommandOutput {
+        let slot = try StateSubject(subject, in: options.directories.paths).slot()
         guard let group = try StateReport(reading: slot).group else {
-            throw Complaint("\(slot) holds no state", fix: "name another", exitCode: 2)
+            throw CommandError("\(slot) holds no state", fix: "name another", exitCode: 2)
         }
         var log = try StateLogRun(
             slot, StateLogConfiguration(group: group, fsync: .always, repair: .keepPrefix))
@@ -35,7 +35,7 @@ struct StateRepair: Verb {
             "records": opening.map { .number(String($0.last)) } ?? .null,
         ])
         let text = damage.map { "given up: \($0)\n" } ?? "nothing was damaged\n"
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(json)\n" : text + "\(slot): \(opening?.last ?? 0) records are kept\n")
     }
 }

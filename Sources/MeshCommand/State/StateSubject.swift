@@ -2,7 +2,7 @@ import HostSupport
 import Identity
 import Workloads
 
-/// Whose state a verb is about: a workload of this host, or a replica's folder.
+/// Whose state a command is about: a workload of this host, or a replica's directory.
 struct StateSubject {
     private let text: String
     private let paths: MeshPaths
@@ -12,32 +12,32 @@ struct StateSubject {
         self.paths = paths
     }
 
-    /// The folders of its replicas here, one at least.
-    func slots() throws(Complaint) -> [String] {
+    /// The directories of its replicas here, one at least.
+    func slots() throws(CommandError) -> [String] {
         if isPath {
-            if let status = FileStatus(text), status.isFolder { return [text] }
-            throw Complaint(
+            if let status = FileStatus(text), status.isDirectory { return [text] }
+            throw CommandError(
                 "there is no directory \(text) to be seen", fix: "name a workload, or a replica's directory",
                 exitCode: 2)
         }
-        let folder = paths.stateDataFolder(try workload())
-        let slots = entries(of: folder).filter { $0.hasPrefix("slot-") }.sorted()
+        let directory = paths.stateDataDirectory(try workload())
+        let slots = entries(of: directory).filter { $0.hasPrefix("slot-") }.sorted()
         guard !slots.isEmpty else {
-            throw Complaint(
-                "\"\(text)\" has no state in \(folder)",
+            throw CommandError(
+                "\"\(text)\" has no state in \(directory)",
                 fix: "name a workload with `consistency: eventual` that ran here, or a replica's directory",
                 exitCode: 2)
         }
-        return slots.map { "\(folder)/\($0)" }
+        return slots.map { "\(directory)/\($0)" }
     }
 
-    /// The only one there is. A launch that was refused leaves a folder with nothing but a name.
-    func slot() throws(Complaint) -> String {
+    /// The only one there is. A launch that was refused leaves a directory with nothing but a name.
+    func slot() throws(CommandError) -> String {
         var slots = try slots()
         let written = slots.filter { slot in entries(of: slot).contains { $0 != "lock" && $0 != "replica" } }
         if !written.isEmpty { slots = written }
         guard slots.count == 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(text)\" has \(slots.count) replicas here",
                 fix: "name one of: \(slots.joined(separator: ", "))",
                 exitCode: 2)
@@ -45,8 +45,8 @@ struct StateSubject {
         return slots[0]
     }
 
-    /// Whether a folder is meant, and not a workload whose name a folder may have by chance.
+    /// Whether a directory is meant, and not a workload whose name a directory may have by chance.
     var isPath: Bool { text.hasPrefix("/") || text.hasPrefix(".") }
 
-    func workload() throws(Complaint) -> WorkloadName { try WorkloadName(argument: text) }
+    func workload() throws(CommandError) -> WorkloadName { try WorkloadName(argument: text) }
 }

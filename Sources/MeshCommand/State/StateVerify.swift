@@ -2,7 +2,7 @@ import ArgumentParser
 import HostSupport
 import ReplicatedState
 
-struct StateVerify: Verb {
+struct StateVerify: Command {
     static let configuration = CommandConfiguration(
         commandName: "verify",
         abstract: "Check a state's files for damage.",
@@ -22,40 +22,40 @@ struct StateVerify: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let slots = try StateSubject(subject, in: options.place.paths).slots()
-        let verdicts = try slots.map { (slot) throws(Complaint) in try StateVerdict(slot) }
+    func answer() throws -> CommandOutput {
+        let slots = try StateSubject(subject, in: options.directories.paths).slots()
+        let verdicts = try slots.map { (slot) throws(CommandError) in try StateVerdict(slot) }
         guard verdicts.contains(where: \.holdsState) else {
-            throw Complaint(
+            throw CommandError(
                 "\(subject) holds no state", fix: "name a workload that has one, or a replica's directory",
                 exitCode: 2)
         }
         let isWhole = verdicts.allSatisfy(\.isWhole)
         let json = JSON.object(["whole": .bool(isWhole), "replicas": .list(verdicts.map(\.json))])
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(json)\n" : verdicts.map(\.text).joined(separator: "\n"),
             exitCode: isWhole ? 0 : 1)
     }
 }
 
-/// What was found in one replica's folder.
+/// What was found in one replica's directory.
 struct StateVerdict {
-    private let folder: String
+    private let directory: String
     private let report: StateReport
 
-    init(_ folder: String) throws(Complaint) {
-        self.folder = folder
-        report = try StateReport(reading: folder)
+    init(_ directory: String) throws(CommandError) {
+        self.directory = directory
+        report = try StateReport(reading: directory)
     }
 
-    /// A launch that was refused leaves a folder without one.
+    /// A launch that was refused leaves a directory without one.
     var holdsState: Bool { !report.files.isEmpty || report.opening != nil || report.refusal != nil }
 
     /// A torn end is as it should be after a crash.
     var isWhole: Bool { report.refusal == nil && report.opening?.damage == nil }
 
     var text: String {
-        var text = "\(folder)\n"
+        var text = "\(directory)\n"
         for file in report.files {
             let records = file.records.map { "\($0.lowerBound) to \($0.upperBound)" } ?? "none"
             text += "  \(file.name): \(file.bytes) bytes, records \(records)"
@@ -75,7 +75,7 @@ struct StateVerdict {
 
     var json: JSON {
         .object([
-            "folder": .text(folder), "whole": .bool(isWhole),
+            "folder": .text(directory), "whole": .bool(isWhole),
             "closed_in_order": .bool(report.wasClosedInOrder),
             "records": report.opening.map { .number(String($0.last)) } ?? .null,
             "refusal": report.refusal.map { .text($0.description) } ?? .null,

@@ -22,9 +22,9 @@ struct Tap: ParsableCommand {
     @OptionGroup var options: ReportOptions
 
     func run() throws {
-        var turn = try TapTurn(workload: workload, paths: options.place.paths, json: options.json)
+        var turn = try TapTurn(workload: workload, paths: options.directories.paths, json: options.json)
         while true {
-            try StandardOutput.write(Array(turn.news().utf8))
+            try StandardOutput.write(Array(turn.newLines().utf8))
             usleep(50_000)
         }
     }
@@ -38,16 +38,16 @@ struct TapTurn {
     private var followers: [String: (file: StoredRecords, follower: RecordFollower)] = [:]
 
     /// Begins at the end of what is there.
-    init(workload: String, paths: MeshPaths, json: Bool) throws(Complaint) {
+    init(workload: String, paths: MeshPaths, json: Bool) throws(CommandError) {
         self.workload = workload
         self.paths = paths
         self.json = json
         let files = TapTurn.files(workload, paths)
         if files.isEmpty {
             let instances = try Instance.named(workload, in: paths)
-            // Root sees other users' sockets here, but their records lie in their own state folders.
-            guard instances.contains(where: { $0.folder.hasPrefix(paths.instancesFolder + "/") }) else {
-                throw Complaint(
+            // Root sees other users' sockets here, but their records lie in their own state directories.
+            guard instances.contains(where: { $0.directory.hasPrefix(paths.instancesDirectory + "/") }) else {
+                throw CommandError(
                     "\(workload) is another user's, and so are its records",
                     fix: "name that user's state directory by --state-dir")
             }
@@ -62,7 +62,7 @@ struct TapTurn {
     }
 
     /// The lines of what has happened since the last call.
-    mutating func news() -> String {
+    mutating func newLines() -> String {
         for file in TapTurn.files(workload, paths) where followers[file.path] == nil {
             followers[file.path] = (file, RecordFollower(path: file.path, fromEnd: false))
         }

@@ -5,7 +5,7 @@ import HostSupport
 import Inspection
 import Placement
 
-struct Top: Verb {
+struct Top: Command {
     static let configuration = CommandConfiguration(
         commandName: "top", abstract: "Watch the workloads: their flows, traffic, processor time and memory.",
         discussion: """
@@ -72,13 +72,13 @@ struct Top: Verb {
     }
 
     private func view() throws -> DomainView {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         return try DomainView(hosts.value, paths, about: subject.workload) {
             HostReports(paths: paths).knows(subject.workload ?? "")
         }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         var view = try view()
         var own = TopWatch(paths: view.paths, workload: subject.workload)
         var reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.report())] : []
@@ -91,7 +91,8 @@ struct Top: Verb {
             "instances": list, "machine": reports.first?.report["machine"] ?? .null,
             "machines": .list(reports.map { $0.report["machine"] }),
         ])
-        return view.completing(Answer(text: options.json ? "\(json)\n" : Top.text(reports, own: view.own)))
+        return view.completing(
+            CommandOutput(text: options.json ? "\(json)\n" : Top.text(reports, own: view.own)))
     }
 
     /// - Parameter reports: of `TopWatch`. Cells go by their titles, since another release may have other columns.

@@ -4,7 +4,7 @@ import HostClient
 import HostSupport
 import Inspection
 
-struct Trace: Verb {
+struct Trace: Command {
     static let configuration = CommandConfiguration(
         commandName: "trace",
         abstract: "Compare both ends' records of a flow: times, peers, bytes and differences.",
@@ -22,27 +22,27 @@ struct Trace: Verb {
     @OptionGroup var records: RecordsOptions
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         guard (4...32).contains(flow.utf8.count), flow.allSatisfy({ $0.isASCII && $0.isHexDigit }) else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(flow)\" is not the id of a flow", fix: "give 4 to 32 hexadecimal digits", exitCode: 64)
         }
         let (search, unread) = try found()
         let traces = search.traces.values.sorted { $0.id < $1.id }
         guard let trace = traces.first else {
-            throw Complaint(
+            throw CommandError(
                 "no flow here has an id that begins with \(flow)" + Trace.tell(unread),
                 fix: "see mesh flows and mesh flows --ended")
         }
         guard traces.count == 1 else {
             let ids = traces.prefix(8).map { String($0.id.prefix(16)) }.joined(separator: ", ")
-            throw Complaint(
+            throw CommandError(
                 "\(search.isCrowded ? "more than " : "")\(traces.count) flows begin with \(flow): \(ids)",
                 fix: "give more digits")
         }
         let report = TraceReport(trace)
         let warning = unread.isEmpty ? "" : "mesh: not read\(Trace.tell(unread))\n"
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(report.json)\n" : report.text, exitCode: report.exitCode,
             warning: warning)
     }
@@ -55,12 +55,12 @@ struct Trace: Verb {
     private func found() throws -> (search: FlowSearch, unread: [String]) {
         var search = FlowSearch(prefix: flow)
         let wanted = Array("\"flow_id\":\"\(flow.lowercased())".utf8)
-        let unread = records.files(options.place.paths).forEachLine { file, line in
+        let unread = records.files(options.directories.paths).forEachLine { file, line in
             let isWanted = wanted.withUnsafeBytes { line.index(of: $0) != nil }
             guard isWanted, let json = JSON(parsing: Array(line)) else { return }
             search.add(json, workload: file.workload, instance: file.instance)
         }
-        for (instance, flow) in Flow.live(of: try Instance.all(in: options.place.paths)) {
+        for (instance, flow) in Flow.live(of: try Instance.all(in: options.directories.paths)) {
             search.add(flow.json, workload: instance.workload, instance: instance.id, isLive: true)
         }
         return (search, unread)

@@ -11,13 +11,13 @@ import Workloads
 
 enum DomainChange {
     /// Workloads must have ended: their identities are the old domain's.
-    static func refuseWhileWorkloadsRun(_ paths: MeshPaths) throws(Complaint) {
-        guard !entries(of: paths.instancesFolder).isEmpty else { return }
-        throw Complaint("workloads of another domain run here", fix: "end them first: mesh status")
+    static func refuseWhileWorkloadsRun(_ paths: MeshPaths) throws(CommandError) {
+        guard !entries(of: paths.instancesDirectory).isEmpty else { return }
+        throw CommandError("workloads of another domain run here", fix: "end them first: mesh status")
     }
 
     static func endNode(_ paths: MeshPaths) {
-        guard let client = try? NodeQuestion(paths) else { return }
+        guard let client = try? NodeQuery(paths) else { return }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
@@ -27,44 +27,46 @@ enum DomainChange {
         }
     }
 
-    /// - Returns: the folder that has it now; nil where there was nothing.
+    /// - Returns: the directory that has it now; nil where there was nothing.
     @discardableResult
-    static func moveAside(_ paths: MeshPaths, _ current: TrustFiles?) throws(Complaint) -> String? {
+    static func moveAside(_ paths: MeshPaths, _ current: TrustFiles?) throws(CommandError) -> String? {
         guard let current else { return nil }
         let aside = "\(paths.state)/\(current.bundle.trustDomain).replaced-\(KeyFiles.now().seconds)"
-        try KeyFiles.makeFolder(aside)
-        let folders = [
-            // The trust folder goes first: without it, nothing here is of any domain.
-            (paths.trustFolder, "trust"), (paths.issuerFolder, "issuer"), (paths.policyFolder, "policy"),
+        try KeyFiles.makeDirectory(aside)
+        let directories = [
+            // The trust directory goes first: without it, nothing here is of any domain.
+            (paths.trustDirectory, "trust"), (paths.issuerDirectory, "issuer"),
+            (paths.policyDirectory, "policy"),
         ]
-        for (folder, name) in folders where FileStatus(folder) != nil {
-            guard rename(folder, "\(aside)/\(name)") == 0 else {
-                throw Complaint("\(folder) can't be moved to \(aside): \(errorText(errno))", fix: "move it")
+        for (directory, name) in directories where FileStatus(directory) != nil {
+            guard rename(directory, "\(aside)/\(name)") == 0 else {
+                throw CommandError(
+                    "\(directory) can't be moved to \(aside): \(errorText(errno))", fix: "move it")
             }
         }
         return aside
     }
 
-    /// The trust folder comes last and by rename: before it is there, nothing has changed.
+    /// The trust directory comes last and by rename: before it is there, nothing has changed.
     ///
     /// - Parameter secret: the issuer's.
     static func write(
         _ given: TrustGrant, _ secret: SecretBytes, _ paths: MeshPaths
-    ) throws(Complaint) {
-        try KeyFiles.makeFolder(paths.state)
-        try KeyFiles.makeFolder(paths.issuerFolder)
+    ) throws(CommandError) {
+        try KeyFiles.makeDirectory(paths.state)
+        try KeyFiles.makeDirectory(paths.issuerDirectory)
         try KeyFiles.replace(paths.issuerKeyFile, secret.withUnsafeBytes { Array($0) })
         try KeyFiles.replace(paths.issuerCertificateFile, given.issuer.encoded)
-        if FileStatus(paths.trustFolder) != nil {
+        if FileStatus(paths.trustDirectory) != nil {
             try KeyFiles.replace(paths.trustBundleFile, given.bundle.encoded)
         } else {
-            let fresh = paths.trustFolder + ".new"
-            try KeyFiles.makeFolder(fresh)
+            let fresh = paths.trustDirectory + ".new"
+            try KeyFiles.makeDirectory(fresh)
             try KeyFiles.replace(fresh + "/bundle", given.bundle.encoded)
             try KeyFiles.replace(fresh + "/discovery.key", given.discoveryKey.bytes)
-            guard Durable.rename(fresh, to: paths.trustFolder) else {
-                throw Complaint(
-                    "\(paths.trustFolder) can't be put in place: \(errorText(errno))",
+            guard Durable.rename(fresh, to: paths.trustDirectory) else {
+                throw CommandError(
+                    "\(paths.trustDirectory) can't be put in place: \(errorText(errno))",
                     fix: "check the directory"
                 )
             }

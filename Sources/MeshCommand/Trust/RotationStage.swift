@@ -33,7 +33,7 @@ enum RotationStage: String {
     }
 }
 
-extension RootFolder {
+extension RootDirectory {
     /// The root that follows, until issuers are signed by it.
     var nextKeyFile: String { path + "/root-next.key" }
     /// The root that was followed, until it leaves the bundle.

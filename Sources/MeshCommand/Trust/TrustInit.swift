@@ -4,7 +4,7 @@ import HostSupport
 import Identity
 import Primitives
 
-struct TrustInit: Verb {
+struct TrustInit: Command {
     static let configuration = CommandConfiguration(
         commandName: "init", abstract: "Make a trust domain, its root in a directory of its own.",
         discussion: """
@@ -15,7 +15,7 @@ struct TrustInit: Verb {
             """)
 
     @Argument(help: "The domain's name, such as mesh.example.org.") var domain: String
-    @Option(name: .customLong("root"), help: "The directory to make.") var folder: String
+    @Option(name: .customLong("root"), help: "The directory to make.") var directory: String
     @Option(help: "How long the root is valid, in days.") var days: UInt64 = 3650
     @Flag(help: "Answer in JSON.") var json = false
 
@@ -26,9 +26,9 @@ struct TrustInit: Verb {
         guard (1...36_500).contains(days) else { throw ValidationError("--days must be 1 to 36500") }
     }
 
-    func answer() throws -> Answer {
-        let root = RootFolder(path: folder)
-        try KeyFiles.makeFolder(folder)
+    func answer() throws -> CommandOutput {
+        let root = RootDirectory(path: directory)
+        try KeyFiles.makeDirectory(directory)
         let secret = try KeyFiles.random()
         let key = SigningKeyPair(seed: secret)
         let now = KeyFiles.now()
@@ -40,7 +40,7 @@ struct TrustInit: Verb {
         try KeyFiles.create(root.rootKeyFile, secret.withUnsafeBytes { Array($0) })
         try KeyFiles.create(root.discoveryKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
         try KeyFiles.create(root.bundleFile, bundle.encoded)
-        return Answer(
+        return CommandOutput(
             text: json
                 ? "\(JSON.object(["trust_domain": .text(domain), "id": .text(bundle.id.description)]))\n"
                 : """

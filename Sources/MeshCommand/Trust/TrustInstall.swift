@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct TrustInstall: Verb {
+struct TrustInstall: Command {
     static let configuration = CommandConfiguration(
         commandName: "install",
         abstract: "Install a signed grant, or a new trust bundle.",
@@ -19,22 +19,22 @@ struct TrustInstall: Verb {
             """)
 
     @Argument(help: "The grant, or the bundle.") var grant: String
-    @OptionGroup var rehearsal: RehearsalOptions
+    @OptionGroup var rehearsal: DryRunOptions
 
     var options: ReportOptions { rehearsal.report }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let bytes = try FileContent.read(grant, atMost: Limits.trustGrantBytesMaximum + 1)
         if let bundle = try? TrustBundle(canonical: bytes) { return try install(bundle, paths) }
         let given: TrustGrant
         do { given = try TrustGrant(canonical: bytes) } catch {
-            throw Complaint("\(grant) isn't a trust grant: \(error)", fix: "make it by mesh trust sign")
+            throw CommandError("\(grant) isn't a trust grant: \(error)", fix: "make it by mesh trust sign")
         }
         let secret = try requestedKey(paths)
         let key = SigningKeyPair(seed: secret)
         if let objection = given.objection(to: key.publicKey, at: KeyFiles.now()) {
-            throw Complaint("\(grant) can't be installed: \(objection)", fix: "ask and sign again")
+            throw CommandError("\(grant) can't be installed: \(objection)", fix: "ask and sign again")
         }
         let current = try TrustFiles(paths)
         let isSameDomain = current?.bundle.id == given.bundle.id
@@ -48,9 +48,9 @@ struct TrustInstall: Verb {
                 "host": .text(given.issuer.identity?.description ?? ""),
                 "trust_domain": .text(given.bundle.trustDomain), "id": .text(given.bundle.id.description),
             ])
-            return Answer(text: "\(facts)\n")
+            return CommandOutput(text: "\(facts)\n")
         }
-        return Answer(
+        return CommandOutput(
             text: """
                 host \(given.issuer.identity?.description ?? "?") joined \(given.bundle.trustDomain) (\(given.bundle.id))
 
@@ -60,11 +60,11 @@ struct TrustInstall: Verb {
     /// Another issuer's certificate of one's own domain: node and workloads go on.
     private func renew(
         _ given: TrustGrant, _ secret: SecretBytes, _ paths: MeshPaths
-    ) throws(Complaint) -> Answer {
+    ) throws(CommandError) -> CommandOutput {
         let current = try TrustFiles(paths)?.bundle
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
         guard bundle.root(of: given.issuer) != nil else {
-            throw Complaint(
+            throw CommandError(
                 "the grant is by a root that has left this host's bundle", fix: "ask and sign again")
         }
         let root = given.issuer.issuerKeyID.hex
@@ -80,34 +80,34 @@ struct TrustInstall: Verb {
         }
         if let answer = try refusal(of: bundle, instances) { return answer }
         let given = TrustGrant(bundle: bundle, discoveryKey: given.discoveryKey, issuer: given.issuer)
-        try TrustLock.hold(paths) { () throws(Complaint) in try DomainChange.write(given, secret, paths) }
+        try TrustLock.hold(paths) { () throws(CommandError) in try DomainChange.write(given, secret, paths) }
         return try rehearsal.renew(
             instances, "install", "the issuer of \(bundle.trustDomain) here is renewed, signed by \(root)",
             bundle)
     }
 
-    private func install(_ bundle: TrustBundle, _ paths: MeshPaths) throws(Complaint) -> Answer {
+    private func install(_ bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> CommandOutput {
         guard let current = try TrustFiles(paths), current.bundle.id == bundle.id else {
-            throw Complaint(
+            throw CommandError(
                 "\(grant) is a bundle of another trust domain than this host's",
                 fix: "join that domain by mesh trust request")
         }
         guard bundle.sequence > current.bundle.sequence else {
-            throw Complaint(
+            throw CommandError(
                 "\(grant) is the bundle number \(bundle.sequence), and \(current.bundle.sequence) is here",
                 fix: "install the newest")
         }
         guard let issuer = current.issuer,
             bundle.root(of: issuer) != nil
         else {
-            throw Complaint(
+            throw CommandError(
                 "the issuer of this host is signed by a root that \(grant) doesn't hold",
                 fix: "have the issuer renewed first: mesh trust request, sign and install")
         }
         let instances = try Instance.all(in: paths)
         if let answer = try refusal(of: bundle, instances) { return answer }
-        let left = try signAnew(under: bundle, paths)
-        try TrustLock.hold(paths) { () throws(Complaint) in
+        let left = try signAgain(under: bundle, paths)
+        try TrustLock.hold(paths) { () throws(CommandError) in
             try KeyFiles.replace(paths.trustBundleFile, bundle.encoded)
         }
         var answer = try rehearsal.renew(
@@ -119,34 +119,36 @@ struct TrustInstall: Verb {
     /// What holds by a root that leaves, where this host's own keys are by one that stays.
     ///
     /// - Returns: a note about what can't be taken over here.
-    private func signAnew(under bundle: TrustBundle, _ paths: MeshPaths) throws(Complaint) -> String {
+    private func signAgain(under bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> String {
         func isEnding(_ certificate: Certificate) -> Bool {
             bundle.root(of: certificate) == nil
         }
         do {
             if let key = try? PolicyKey.installed(paths), !isEnding(key.certificate) {
-                try StandingOrders.signPolicyAnew(paths, where: isEnding)
+                try SignatureRenewal.signPolicyAgain(paths, where: isEnding)
             }
-            let left = try StandingOrders.signAnew(paths, where: isEnding)
+            let left = try SignatureRenewal.signAgain(paths, where: isEnding)
             guard !left.isEmpty else { return "" }
             return Table.visible(
                 "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it again, before hosts start again"
             )
                 + "\n"
-        } catch let complaint as Complaint {
-            throw complaint
-        } catch { throw Complaint("orders can't be signed again: \(error)", fix: "try again") }
+        } catch let failure as CommandError {
+            throw failure
+        } catch { throw CommandError("orders can't be signed again: \(error)", fix: "try again") }
     }
 
-    private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(Complaint) -> Answer? {
+    private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)
+        -> CommandOutput?
+    {
         try rehearsal.refusal("install", .roots(bundle.roots.map { $0.signingKey.keyID.hex }), instances)
     }
 
     /// The key that the request was made with; at a renewal, the issuer's own.
-    private func requestedKey(_ paths: MeshPaths) throws(Complaint) -> SecretBytes {
+    private func requestedKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes {
         for file in [paths.requestedKeyFile, paths.issuerKeyFile] where FileStatus(file) != nil {
             return try KeyFiles.key(file)
         }
-        throw Complaint("this host has made no request", fix: "run mesh trust request first")
+        throw CommandError("this host has made no request", fix: "run mesh trust request first")
     }
 }

@@ -4,16 +4,16 @@ import Workloads
 
 /// Keeps the issuer from reading the domain's files while they are being changed.
 enum TrustLock {
-    static func hold<T>(_ paths: MeshPaths, _ body: () throws(Complaint) -> T) throws(Complaint) -> T {
+    static func hold<T>(_ paths: MeshPaths, _ body: () throws(CommandError) -> T) throws(CommandError) -> T {
         let path = paths.trustLockFile
         let lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else {
-            throw Complaint("\(path) can't be opened: \(errorText(errno))", fix: "check the directory")
+            throw CommandError("\(path) can't be opened: \(errorText(errno))", fix: "check the directory")
         }
         defer { close(lock) }
         while flock(lock, LOCK_EX) != 0 {
             guard errno == EINTR else {
-                throw Complaint("\(path) can't be locked: \(errorText(errno))", fix: "check the directory")
+                throw CommandError("\(path) can't be locked: \(errorText(errno))", fix: "check the directory")
             }
         }
         return try body()

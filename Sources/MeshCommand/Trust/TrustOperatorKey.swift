@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct TrustOperatorKey: Verb {
+struct TrustOperatorKey: Command {
     static let configuration = CommandConfiguration(
         commandName: "operator-key",
         abstract: "Make this host's operator's key, which signs orders for other hosts.",
@@ -25,22 +25,23 @@ struct TrustOperatorKey: Verb {
     @Option(help: "The request to write.") var out = "mesh-operator-key.request"
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
-            throw Complaint(
-                "there is no trust domain in \(paths.trustFolder) yet", fix: "see mesh invite and mesh join")
+            throw CommandError(
+                "there is no trust domain in \(paths.trustDirectory) yet",
+                fix: "see mesh invite and mesh join")
         }
         let key = try OperatorKey.pair(paths)
         if let install {
             let bytes = try FileContent.read(install, atMost: Limits.certificateBytesMaximum + 1)
             guard let certificate = try? Certificate(canonical: bytes) else {
-                throw Complaint(
+                throw CommandError(
                     "\(install) isn't a certificate", fix: "make it by mesh trust sign --operator")
             }
             let revoked = HeldPolicy.revokedKeyIDs(paths)
             if let objection = OperatorKey.objection(certificate, key.publicKey, files.bundle, revoked) {
-                throw Complaint("\(install) can't be taken: \(objection)", fix: "ask and sign again")
+                throw CommandError("\(install) can't be taken: \(objection)", fix: "ask and sign again")
             }
             try KeyFiles.replace(paths.placementCertificateFile, certificate.encoded)
             return said(certificate)
@@ -49,8 +50,8 @@ struct TrustOperatorKey: Verb {
             try KeyFiles.create(out, KeyFiles.request(.placement, key, files.bundle, paths))
             let keyID = key.publicKey.keyID.hex
             return options.json
-                ? Answer(text: "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n")
-                : Answer(
+                ? CommandOutput(text: "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n")
+                : CommandOutput(
                     text: """
                         \(out) asks for the operator's key \(keyID)
                         Where the root is: mesh trust sign \(out) --operator --name 'shop/*' --root DIR
@@ -68,14 +69,14 @@ struct TrustOperatorKey: Verb {
         return said(made.certificate)
     }
 
-    private func said(_ certificate: Certificate) -> Answer {
+    private func said(_ certificate: Certificate) -> CommandOutput {
         let names = certificate.contents.names.map(\.description)
         let end = WallClock.rfc3339(Int(certificate.notAfter.seconds))
         return options.json
-            ? Answer(
+            ? CommandOutput(
                 text:
                     "\(JSON.object(["may_place": .list(names.map { .text($0) }), "not_after": .text(end)]))\n"
             )
-            : Answer(text: "this host may place \(names.joined(separator: ", ")), until \(end)\n")
+            : CommandOutput(text: "this host may place \(names.joined(separator: ", ")), until \(end)\n")
     }
 }

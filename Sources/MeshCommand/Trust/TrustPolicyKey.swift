@@ -6,7 +6,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct TrustPolicyKey: Verb {
+struct TrustPolicyKey: Command {
     static let configuration = CommandConfiguration(
         commandName: "policy-key",
         abstract: "Make this host's key that signs policies, and have a root certify it.",
@@ -19,7 +19,8 @@ struct TrustPolicyKey: Verb {
             Exit codes: 0 done; 1 failed.
             """)
 
-    @Option(name: .customLong("root"), help: "The root's directory, where it is at hand.") var folder: String?
+    @Option(name: .customLong("root"), help: "The root's directory, where it is at hand.") var directory:
+        String?
     @Option(help: "Install the certificate that the root's holder signed.") var install: String?
     @Option(help: "How long the key is certified for, in days, where that is done at once.")
     var days: UInt64 = 365
@@ -28,16 +29,16 @@ struct TrustPolicyKey: Verb {
 
     func validate() throws {
         guard (1...3_650).contains(days) else { throw ValidationError("--days must be 1 to 3650") }
-        guard folder == nil || install == nil else {
+        guard directory == nil || install == nil else {
             throw ValidationError("--root and --install exclude each other")
         }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
-            throw Complaint(
-                "there is no trust domain in \(paths.trustFolder) yet",
+            throw CommandError(
+                "there is no trust domain in \(paths.trustDirectory) yet",
                 fix: "launch a workload first, which makes a local one, or join one by mesh trust install")
         }
         if let install { return try take(install, files.bundle, paths) }
@@ -50,7 +51,7 @@ struct TrustPolicyKey: Verb {
     }
 
     /// The same key goes on, by a root that is here.
-    static func certifyAnew(_ files: TrustFiles, _ paths: MeshPaths) throws {
+    static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
         let certificate = try KeyFiles.certify(
             .policy, try PolicyKey.pair(paths).publicKey, of: files.bundle, by: root,
@@ -59,10 +60,10 @@ struct TrustPolicyKey: Verb {
     }
 
     /// The root's key, where it is named or lies here.
-    private func rootKey(_ files: TrustFiles, _ paths: MeshPaths) throws(Complaint) -> SigningKeyPair? {
+    private func rootKey(_ files: TrustFiles, _ paths: MeshPaths) throws(CommandError) -> SigningKeyPair? {
         let path: String
-        if let folder {
-            path = RootFolder(path: folder).signingKeyFile
+        if let directory {
+            path = RootDirectory(path: directory).signingKeyFile
         } else if files.hasRootKey {
             path = paths.rootKeyFile
         } else {
@@ -70,16 +71,17 @@ struct TrustPolicyKey: Verb {
         }
         let key = SigningKeyPair(seed: try KeyFiles.key(path))
         guard files.bundle.roster.isActive(key.publicKey.keyID) else {
-            throw Complaint(
+            throw CommandError(
                 "\(path) isn't a root of \(files.bundle.trustDomain)", fix: "name that domain's directory")
         }
         return key
     }
 
-    private func ask(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> Answer {
+    private func ask(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> CommandOutput
+    {
         try KeyFiles.create(out, KeyFiles.request(.policy, key, bundle, paths))
         let keyID = key.publicKey.keyID.hex
-        return Answer(
+        return CommandOutput(
             text: options.json
                 ? "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n"
                 : """
@@ -90,26 +92,26 @@ struct TrustPolicyKey: Verb {
                 """)
     }
 
-    private func take(_ file: String, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> Answer {
+    private func take(_ file: String, _ bundle: TrustBundle, _ paths: MeshPaths) throws -> CommandOutput {
         guard FileStatus(paths.policyKeyFile) != nil else {
-            throw Complaint("this host has no policy key", fix: "run mesh trust policy-key first")
+            throw CommandError("this host has no policy key", fix: "run mesh trust policy-key first")
         }
         let key = SigningKeyPair(seed: try KeyFiles.key(paths.policyKeyFile))
         let bytes = try FileContent.read(file, atMost: Limits.certificateBytesMaximum + 1)
         let certificate: Certificate
         do { certificate = try Certificate(canonical: bytes) } catch {
-            throw Complaint("\(file) isn't a certificate: \(error)", fix: "make it by mesh trust sign")
+            throw CommandError("\(file) isn't a certificate: \(error)", fix: "make it by mesh trust sign")
         }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         if let objection = PolicyKey.objection(certificate, key.publicKey, bundle, revoked) {
-            throw Complaint("\(file) can't be taken: \(objection)", fix: "ask and sign again")
+            throw CommandError("\(file) can't be taken: \(objection)", fix: "ask and sign again")
         }
         return try put(certificate, bundle, paths)
     }
 
     private func put(
         _ certificate: Certificate, _ bundle: TrustBundle, _ paths: MeshPaths
-    ) throws(Complaint) -> Answer {
+    ) throws(CommandError) -> CommandOutput {
         try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)
         let keyID = certificate.signingKey.keyID.hex
         let end = WallClock.rfc3339(Int(certificate.notAfter.seconds))
@@ -117,7 +119,7 @@ struct TrustPolicyKey: Verb {
             "key_id": .text(keyID), "public_key": .text(certificate.signingKey.bytes.hex),
             "not_after": .text(end), "trust_domain": .text(bundle.trustDomain),
         ])
-        return Answer(
+        return CommandOutput(
             text: options.json
                 ? "\(facts)\n"
                 : """

@@ -26,17 +26,17 @@ struct TrustRotate: ParsableCommand {
 
 struct RotationOptions: ParsableArguments {
     @Option(name: .customLong("root"), help: "The root's directory; by default a local domain's own.")
-    var folder: String?
-    @OptionGroup var rehearsal: RehearsalOptions
+    var directory: String?
+    @OptionGroup var rehearsal: DryRunOptions
 
     var paths: MeshPaths { rehearsal.paths }
-    var isLocal: Bool { folder == nil }
+    var isLocal: Bool { directory == nil }
 
-    /// The folder with the root's key and the bundle.
-    func root() throws(Complaint) -> RootFolder {
-        let root = RootFolder(path: folder ?? paths.trustFolder)
+    /// The directory with the root's key and the bundle.
+    func root() throws(CommandError) -> RootDirectory {
+        let root = RootDirectory(path: directory ?? paths.trustDirectory)
         guard FileStatus(root.rootKeyFile) != nil else {
-            throw Complaint(
+            throw CommandError(
                 "\(root.rootKeyFile) isn't here",
                 fix: "run this where the root is, with --root DIR, and mesh trust install its bundle here")
         }
@@ -44,12 +44,12 @@ struct RotationOptions: ParsableArguments {
     }
 
     /// Where the root lies apart, nobody who runs here has to do with it.
-    func rehearse(_ stage: String, _ change: RotationRehearsal.Change) throws(Complaint) -> Answer? {
+    func rehearse(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
         try rehearsal.refusal(stage, change, isLocal ? try Instance.all(in: paths) : [])
     }
 
     /// What holds by a root that leaves is signed by keys that these roots certify.
-    func signAnew(under roots: [Certificate]) throws {
+    func signAgain(under roots: [Certificate]) throws {
         guard let files = try TrustFiles(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
             !roots.contains { certificate.isSigned(by: $0.signingKey) }
@@ -61,24 +61,24 @@ struct RotationOptions: ParsableArguments {
                 paths, files.bundle, by: root, for: key.certificate.contents.names, days: 365)
         }
         if let key = try? PolicyKey.installed(paths), isEnding(key.certificate) {
-            try TrustPolicyKey.certifyAnew(files, paths)
+            try TrustPolicyKey.certifyAgain(files, paths)
         }
-        try StandingOrders.signAnew(paths, where: isEnding)
+        try SignatureRenewal.signAgain(paths, where: isEnding)
         if try HeldPolicy.all(paths).contains(where: { isEnding($0.certificate) }),
             FileStatus(paths.policyCertificateFile) == nil
         {
-            try TrustPolicyKey.certifyAnew(files, paths)
+            try TrustPolicyKey.certifyAgain(files, paths)
         }
-        try StandingOrders.signPolicyAnew(paths, where: isEnding)
+        try SignatureRenewal.signPolicyAgain(paths, where: isEnding)
     }
 
-    func done(_ stage: String, _ what: String, _ bundle: TrustBundle) throws(Complaint) -> Answer {
+    func done(_ stage: String, _ what: String, _ bundle: TrustBundle) throws(CommandError) -> CommandOutput {
         try rehearsal.renew(isLocal ? try Instance.all(in: paths) : [], stage, what, bundle)
     }
 }
 
 /// Of a change that could cut workloads which run here.
-struct RehearsalOptions: ParsableArguments {
+struct DryRunOptions: ParsableArguments {
     @Flag(
         name: [.customLong("rehearse"), .customLong("dry-run")],
         help: "Only list the workloads that it would cut off.")
@@ -86,13 +86,13 @@ struct RehearsalOptions: ParsableArguments {
     @Flag(help: "Continue even if workloads would be cut off.") var force = false
     @OptionGroup var report: ReportOptions
 
-    var paths: MeshPaths { report.place.paths }
+    var paths: MeshPaths { report.directories.paths }
 
     /// - Returns: the report of a refused stage, or of a rehearsal; nil where the stage may begin.
     func refusal(
-        _ stage: String, _ change: RotationRehearsal.Change, _ instances: [Instance]
-    ) throws(Complaint) -> Answer? {
-        let rehearsal = RotationRehearsal(change, IdentityReport.ask(instances))
+        _ stage: String, _ change: RotationDryRun.Change, _ instances: [Instance]
+    ) throws(CommandError) -> CommandOutput? {
+        let rehearsal = RotationDryRun(change, IdentityReport.ask(instances))
         let isRefused = !rehearsal.problems.isEmpty && !force
         guard isRehearsal || isRefused else { return nil }
         let exitCode: Int32 = rehearsal.problems.isEmpty ? 0 : 1
@@ -101,21 +101,21 @@ struct RehearsalOptions: ParsableArguments {
                 "stage": .text(stage), "done": .bool(false), "rehearsed": .bool(isRehearsal),
                 "asked": .number(rehearsal.asked), "problems": .list(rehearsal.problems.map(\.json)),
             ])
-            return Answer(text: "\(facts)\n", exitCode: exitCode)
+            return CommandOutput(text: "\(facts)\n", exitCode: exitCode)
         }
         let refusal =
             isRefused && !isRehearsal
             ? "mesh: \(stage) is refused; wait until they have renewed (mesh identity renew), or --force\n"
             : ""
-        return Answer(text: rehearsal.text(stage), exitCode: exitCode, warning: refusal)
+        return CommandOutput(text: rehearsal.text(stage), exitCode: exitCode, warning: refusal)
     }
 
     /// Has the workloads renew, and says what was done.
     func renew(
         _ instances: [Instance], _ stage: String, _ what: String, _ bundle: TrustBundle
-    ) throws(Complaint) -> Answer {
+    ) throws(CommandError) -> CommandOutput {
         // A node without workloads would hear of the bundle with the next one.
-        if let node = try NodeQuestion(paths) {
+        if let node = try NodeQuery(paths) {
             node.send(.status)
             _ = node.receive(within: 5)
         }
@@ -146,21 +146,21 @@ struct RehearsalOptions: ParsableArguments {
 }
 
 extension KeyFiles {
-    static func move(_ from: String, _ to: String) throws(Complaint) {
+    static func move(_ from: String, _ to: String) throws(CommandError) {
         guard Durable.rename(from, to: to) else {
-            throw Complaint(
+            throw CommandError(
                 "\(from) can't be moved to \(to): \(errorText(errno))", fix: "check the directory")
         }
     }
 }
 
-extension RootFolder {
-    func key(_ file: String) throws(Complaint) -> SigningKeyPair {
+extension RootDirectory {
+    func key(_ file: String) throws(CommandError) -> SigningKeyPair {
         SigningKeyPair(seed: try KeyFiles.key(file))
     }
 
-    /// The bundle that follows, put in place; beside the root's folder also as the file for hosts.
-    func replaceBundle(_ bundle: TrustBundle, for hosts: String?) throws(Complaint) {
+    /// The bundle that follows, put in place; beside the root's directory also as the file for hosts.
+    func replaceBundle(_ bundle: TrustBundle, for hosts: String?) throws(CommandError) {
         if let hosts { try KeyFiles.create(hosts, bundle.encoded) }
         try KeyFiles.replace(bundleFile, bundle.encoded)
     }

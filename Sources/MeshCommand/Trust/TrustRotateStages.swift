@@ -6,7 +6,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct TrustRotateAdd: Verb {
+struct TrustRotateAdd: Command {
     static let configuration = CommandConfiguration(
         commandName: "add", abstract: "Stage 1: a new root beside the old one.",
         discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
@@ -19,11 +19,11 @@ struct TrustRotateAdd: Verb {
         guard (1...36_500).contains(days) else { throw ValidationError("--days must be 1 to 36500") }
     }
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count == 1 else {
-            throw Complaint(
+            throw CommandError(
                 "the bundle has \(bundle.roster.founding.count) roots: a rotation is under way",
                 fix: "go on with it: mesh trust show tells its stage")
         }
@@ -40,7 +40,7 @@ struct TrustRotateAdd: Verb {
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
                 serial: try KeyFiles.serial())
             following = try bundle.following(roots: bundle.roster.founding + [try contents.signed(by: key)])
-        } catch { throw Complaint("no root can be made: \(error)", fix: "check the clock") }
+        } catch { throw CommandError("no root can be made: \(error)", fix: "check the clock") }
         // The key first: a bundle whose root's key is lost couldn't be gone on with.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replace(following, root)
@@ -50,24 +50,26 @@ struct TrustRotateAdd: Verb {
                 + (options.isLocal ? "" : "\nOn each host first: mesh trust install \(out)"), following)
     }
 
-    private func replace(_ bundle: TrustBundle, _ root: RootFolder) throws(Complaint) {
+    private func replace(_ bundle: TrustBundle, _ root: RootDirectory) throws(CommandError) {
         guard options.isLocal else { return try root.replaceBundle(bundle, for: out) }
-        try TrustLock.hold(options.paths) { () throws(Complaint) in try root.replaceBundle(bundle, for: nil) }
+        try TrustLock.hold(options.paths) { () throws(CommandError) in
+            try root.replaceBundle(bundle, for: nil)
+        }
     }
 }
 
-struct TrustRotateSign: Verb {
+struct TrustRotateSign: Command {
     static let configuration = CommandConfiguration(
         commandName: "sign", abstract: "Stage 2: the issuer's certificate by the new root.",
         discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
 
     @OptionGroup var options: RotationOptions
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
-            throw Complaint("the bundle has one root", fix: "begin with mesh trust rotate add")
+            throw CommandError("the bundle has one root", fix: "begin with mesh trust rotate add")
         }
         if let answer = try options.rehearse(
             "sign", .issuer(newest.signingKey.keyID.hex, bundle: bundle.sequence))
@@ -78,17 +80,17 @@ struct TrustRotateSign: Verb {
         let isSwapped = try root.key(root.rootKeyFile).publicKey == newest.signingKey
         let key = try root.key(isSwapped ? root.rootKeyFile : root.nextKeyFile)
         guard key.publicKey == newest.signingKey else {
-            throw Complaint(
+            throw CommandError(
                 "\(root.nextKeyFile) isn't the newest root's", fix: "restore the directory from a backup")
         }
-        let change = { () throws(Complaint) in
+        let change = { () throws(CommandError) in
             if options.isLocal { try signIssuer(key) }
             guard !isSwapped else { return }
             try KeyFiles.move(root.rootKeyFile, root.oldKeyFile)
             try KeyFiles.move(root.nextKeyFile, root.rootKeyFile)
         }
         if options.isLocal { try TrustLock.hold(options.paths, change) } else { try change() }
-        if options.isLocal { try options.signAnew(under: [newest]) }
+        if options.isLocal { try options.signAgain(under: [newest]) }
         return try options.done(
             "sign",
             options.isLocal
@@ -97,9 +99,9 @@ struct TrustRotateSign: Verb {
                     + " then here: mesh trust rotate remove", bundle)
     }
 
-    private func signIssuer(_ key: SigningKeyPair) throws(Complaint) {
+    private func signIssuer(_ key: SigningKeyPair) throws(CommandError) {
         guard var contents = try TrustFiles(options.paths)?.issuer?.contents else {
-            throw Complaint("this host has no issuer's certificate", fix: "the next launch makes one")
+            throw CommandError("this host has no issuer's certificate", fix: "the next launch makes one")
         }
         let now = KeyFiles.now()
         contents.notBefore = now - Limits.certificateBackdating
@@ -108,13 +110,13 @@ struct TrustRotateSign: Verb {
         do {
             let certificate = try contents.signed(by: key)
             try KeyFiles.replace(options.paths.issuerCertificateFile, certificate.encoded)
-        } catch let complaint as Complaint {
-            throw complaint
-        } catch { throw Complaint("no certificate can be made: \(error)", fix: "check the clock") }
+        } catch let failure as CommandError {
+            throw failure
+        } catch { throw CommandError("no certificate can be made: \(error)", fix: "check the clock") }
     }
 }
 
-struct TrustRotateRemove: Verb {
+struct TrustRotateRemove: Command {
     static let configuration = CommandConfiguration(
         commandName: "remove", abstract: "Stage 3: the old root leaves.",
         discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
@@ -122,14 +124,15 @@ struct TrustRotateRemove: Verb {
     @OptionGroup var options: RotationOptions
     @Option(help: "With --root: the bundle for the hosts.") var out = "mesh-trust.bundle"
 
-    func answer() throws -> Answer {
+    func answer() throws -> CommandOutput {
         let root = try options.root()
         let bundle = try root.bundle()
         guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
-            throw Complaint("the bundle has one root", fix: "begin with mesh trust rotate add")
+            throw CommandError("the bundle has one root", fix: "begin with mesh trust rotate add")
         }
         guard try root.key(root.rootKeyFile).publicKey == newest.signingKey else {
-            throw Complaint("issuers are still signed by the old root", fix: "mesh trust rotate sign first")
+            throw CommandError(
+                "issuers are still signed by the old root", fix: "mesh trust rotate sign first")
         }
         // The roots of other managers stay.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
@@ -137,13 +140,13 @@ struct TrustRotateRemove: Verb {
             return answer
         }
         // Other operators may have signed under the old one meanwhile.
-        if options.isLocal { try options.signAnew(under: staying) }
+        if options.isLocal { try options.signAgain(under: staying) }
         let following: TrustBundle
         do { following = try bundle.following(roots: [newest]) } catch {
-            throw Complaint("no bundle can be made: \(error)", fix: "restore the directory from a backup")
+            throw CommandError("no bundle can be made: \(error)", fix: "restore the directory from a backup")
         }
         if options.isLocal {
-            try TrustLock.hold(options.paths) { () throws(Complaint) in
+            try TrustLock.hold(options.paths) { () throws(CommandError) in
                 try root.replaceBundle(following, for: nil)
             }
         } else {

@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import Workloads
 
-struct TrustShow: Verb {
+struct TrustShow: Command {
     static let configuration = CommandConfiguration(
         commandName: "show", abstract: "Show the trust domain: its name, id, roots, and this host's issuer.",
         discussion:
@@ -13,16 +13,16 @@ struct TrustShow: Verb {
 
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         guard let files = try TrustFiles(paths) else {
-            return Answer(
+            return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["trust_domain": .null]))\n"
-                    : "There is no trust domain in \(paths.trustFolder) yet; the first launch makes a local one.\n",
+                    : "There is no trust domain in \(paths.trustDirectory) yet; the first launch makes a local one.\n",
                 exitCode: 1)
         }
-        return Answer(text: options.json ? "\(TrustShow.json(files))\n" : TrustShow.text(files))
+        return CommandOutput(text: options.json ? "\(TrustShow.json(files))\n" : TrustShow.text(files))
     }
 
     private static func text(_ files: TrustFiles) -> String {

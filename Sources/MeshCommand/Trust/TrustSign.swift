@@ -4,7 +4,7 @@ import HostSupport
 import Identity
 import Primitives
 
-struct TrustSign: Verb {
+struct TrustSign: Command {
     static let configuration = CommandConfiguration(
         commandName: "sign", abstract: "Sign a host's request with the domain's root.",
         discussion: """
@@ -15,7 +15,7 @@ struct TrustSign: Verb {
             """)
 
     @Argument(help: "The request.") var request: String
-    @Option(name: .customLong("root"), help: "The root's directory.") var folder: String
+    @Option(name: .customLong("root"), help: "The root's directory.") var directory: String
     @Option(help: "How long the certificate is valid, in days.") var days: UInt64 = 90
     @Option(
         name: .customLong("name"),
@@ -30,19 +30,19 @@ struct TrustSign: Verb {
         guard (1...3_650).contains(days) else { throw ValidationError("--days must be 1 to 3650") }
     }
 
-    func answer() throws -> Answer {
-        let root = RootFolder(path: folder)
+    func answer() throws -> CommandOutput {
+        let root = RootDirectory(path: directory)
         let bundle = try root.bundle()
         let key = SigningKeyPair(seed: try KeyFiles.key(root.signingKeyFile))
         guard bundle.roster.isActive(key.publicKey.keyID) else {
-            throw Complaint(
+            throw CommandError(
                 "\(root.signingKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
         if let spec = try? PolicyKeyRequest(canonical: bytes) { return try sign(spec, bundle, key) }
         let spec: TrustRequest
         do { spec = try TrustRequest(canonical: bytes) } catch {
-            throw Complaint(
+            throw CommandError(
                 "\(request) isn't a trust request: \(error)", fix: "make it by mesh trust request")
         }
         let now = KeyFiles.now()
@@ -57,7 +57,7 @@ struct TrustSign: Verb {
         guard
             let discoveryKey = DiscoveryKey(
                 try KeyFiles.key(root.discoveryKeyFile).withUnsafeBytes { Array($0) })
-        else { throw Complaint("\(root.discoveryKeyFile) isn't a key", fix: "restore the directory") }
+        else { throw CommandError("\(root.discoveryKeyFile) isn't a key", fix: "restore the directory") }
         let grant = TrustGrant(
             bundle: bundle, discoveryKey: discoveryKey, issuer: try contents.signed(by: key))
         try KeyFiles.create(out, grant.encoded())
@@ -66,10 +66,10 @@ struct TrustSign: Verb {
                 "grant": .text(out), "host": .text(spec.host), "key_id": .text(spec.issuerKey.keyID.hex),
                 "names": .list(contents.names.map { .text($0.description) }),
             ])
-            return Answer(text: "\(facts)\n")
+            return CommandOutput(text: "\(facts)\n")
         }
         let patterns = contents.names.map(\.description).joined(separator: ", ")
-        return Answer(
+        return CommandOutput(
             text: """
                 \(out) lets host \(spec.host) (key \(spec.issuerKey.keyID.hex)) issue for \(patterns), \(days) days
                 On that host: mesh trust install \(out)
@@ -79,9 +79,9 @@ struct TrustSign: Verb {
 
     private func sign(
         _ spec: PolicyKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
-    ) throws -> Answer {
+    ) throws -> CommandOutput {
         guard spec.domain == bundle.id else {
-            throw Complaint(
+            throw CommandError(
                 "\(request) asks for the domain \(spec.domain), and this root's is \(bundle.id)",
                 fix: "name that domain's directory by --root")
         }
@@ -93,7 +93,7 @@ struct TrustSign: Verb {
             on: spec.host?.keyID, days: days)
         try KeyFiles.create(out, certificate.encoded)
         let keyID = spec.key.keyID.hex
-        return Answer(
+        return CommandOutput(
             text: json
                 ? "\(JSON.object(["grant": .text(out), "key_id": .text(keyID)]))\n"
                 : """

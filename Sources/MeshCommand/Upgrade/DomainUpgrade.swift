@@ -13,7 +13,7 @@ import SystemIO
 import Workloads
 
 final class DomainUpgrade {
-    /// A host may be silent for so long while its node and its runner start anew.
+    /// A host may be silent for so long while its node and its runner start again.
     private static let silenceMilliseconds = 120_000
 
     private let request: UpgradeRequest
@@ -45,10 +45,12 @@ final class DomainUpgrade {
     init(_ request: UpgradeRequest, from source: ReleaseSource, _ options: ViewOptions, _ paths: MeshPaths)
         throws
     {
-        (self.request, self.source, self.paths) = (request, source, paths)
+        self.request = request
+        self.source = source
+        self.paths = paths
         own = ImageHost.ownName(paths) ?? ownHostName()
-        let members = options.local ? [] : ((try? NodeQuestion.hosts(paths)) ?? []).filter { !$0.isOwn }
-        // A runner may just have started anew.
+        let members = options.local ? [] : ((try? NodeQuery.hosts(paths)) ?? []).filter { !$0.isOwn }
+        // A runner may just have started again.
         _ = waitUntil(seconds: 10) {
             let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(
                 \.hostStatus.host)
@@ -71,7 +73,7 @@ final class DomainUpgrade {
         let others = hosts.filter { $0 != own }
         guard !others.isEmpty else { return }
         guard view.domain?.key?.certificate.contents.names.contains(.everything) == true else {
-            throw Complaint(
+            throw CommandError(
                 "this host has no operator's key for */*, which other hosts ask for",
                 fix: "type this on a manager (mesh hosts), or upgrade this host alone with --local")
         }
@@ -82,7 +84,7 @@ final class DomainUpgrade {
     func makePlans() throws {
         for host in hosts {
             var plan = JSON.null
-            try Complaint.at(host) { try ask(host, request) { plan = $0 } }
+            try CommandError.at(host) { try ask(host, request) { plan = $0 } }
             try print(host + ":")
             for line in plan["lines"].list { try print("  " + (line.text ?? "")) }
             plans.append(plan.from(host))
@@ -110,10 +112,10 @@ final class DomainUpgrade {
             }
         } catch {
             guard !done.isEmpty else { throw error }
-            let complaint = Complaint(error)
-            throw Complaint(
-                complaint.what,
-                fix: "\(complaint.fix). The new release stays on \(done.joined(separator: ", ")): repeat this"
+            let failure = CommandError(error)
+            throw CommandError(
+                failure.what,
+                fix: "\(failure.fix). The new release stays on \(done.joined(separator: ", ")): repeat this"
                     + " command to go on, or name the former release to go back")
         }
         try print("upgraded: \(done.sorted().joined(separator: ", "))")
@@ -122,14 +124,14 @@ final class DomainUpgrade {
     /// - Returns: how many leaders it has left.
     private func upgrade(_ host: String, files: [ReleaseFile], takesLeaders: Bool) throws -> Int {
         var request = request
-        (request.id, request.files, request.takesLeaders) = (
-            "\(WallTime.current())-\(getpid())", files, takesLeaders
-        )
-        return try Complaint.at(host) {
+        request.id = "\(WallTime.current())-\(getpid())"
+        request.files = files
+        request.takesLeaders = takesLeaders
+        return try CommandError.at(host) {
             if !files.isEmpty { try ask(host, request.asking(.receive)) { _ in } }
             try ask(host, request.asking(.start)) { _ in }
             let end = try follow(host, request.asking(.follow))
-            if let what = end["what"].text { throw Complaint(what, fix: end["fix"].text ?? "") }
+            if let what = end["what"].text { throw CommandError(what, fix: end["fix"].text ?? "") }
             return end["leaders"].integer ?? 0
         }
     }
@@ -148,7 +150,7 @@ final class DomainUpgrade {
             }
             if let end { return end }
             guard monotonicMilliseconds() - heardAt < DomainUpgrade.silenceMilliseconds else {
-                throw Complaint("it has stopped answering", fix: "type mesh upgrade --local --plan there")
+                throw CommandError("it has stopped answering", fix: "type mesh upgrade --local --plan there")
             }
             usleep(200_000)
         }
@@ -159,9 +161,9 @@ final class DomainUpgrade {
         guard host != own, let socket else {
             return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)
         }
-        _ = socket.launch.news()
+        _ = socket.launch.drainStandardError()
         let link = try HostLink(try socket.dial(host, milliseconds: 60_000, insists: true), to: host, paths)
-        // Heartbeats pause while a runner starts anew.
+        // Heartbeats pause while a runner starts again.
         link.stopWatchingPeer()
         try link.send(.query(HostQuery(kind: .upgrade, details: request.json).encoded))
         var unsent = request.step == .receive ? request.files.count : 0

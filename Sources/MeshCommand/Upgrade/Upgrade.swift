@@ -3,7 +3,7 @@ import ArgumentParser
 import Glibc
 import HostSupport
 
-struct Upgrade: Verb {
+struct Upgrade: Command {
     static let configuration = CommandConfiguration(
         commandName: "upgrade",
         abstract: "Bring all hosts to a new release of mesh, while their programs run on.",
@@ -46,15 +46,15 @@ struct Upgrade: Verb {
         }
     }
 
-    func answer() throws -> Answer {
-        let source = try ReleaseSource(release ?? ProgramSearch.ownFolder, options.place.paths)
+    func answer() throws -> CommandOutput {
+        let source = try ReleaseSource(release ?? ProgramSearch.ownDirectory, options.directories.paths)
         let request = UpgradeRequest(
             digests: source.files.mapValues(\.digest), waitSeconds: wait, readySeconds: readyWithin)
-        let upgrade = try DomainUpgrade(request, from: source, view, options.place.paths)
+        let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.makePlans()
         if !plan { try upgrade.carryOut() }
-        return Answer(
+        return CommandOutput(
             text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isWhole ? 0 : 1,
             warning: upgrade.notes.map { Table.visible("mesh: \($0)") + "\n" }.joined())
     }

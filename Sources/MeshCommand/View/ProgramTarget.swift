@@ -21,7 +21,7 @@ extension ProgramTarget {
         var view = try DomainView(knowing: options.value, paths)
         let meant = view.workloads(called: name)
         guard meant.count <= 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\"\(name)\" means several workloads",
                 fix: "use one of: \(meant.map(\.description).joined(separator: ", "))")
         }
@@ -68,7 +68,7 @@ extension ProgramTarget {
         func mayRun(_ host: DomainHosts.Host) -> Bool {
             guard work.home.isEmpty || work.volumes.isEmpty else { return host.hostStatus.host == work.home }
             return options.host != nil || host.runningSlots.contains { $0.workload == workload }
-                || work.place.conditions.allSatisfy(host.hostStatus.meets)
+                || work.placement.conditions.allSatisfy(host.hostStatus.meets)
                     && host.hostStatus.refusals[workload]?.kind != .obstacle
         }
         func rank(_ host: DomainHosts.Host) -> (Int, Int, String) {
@@ -93,16 +93,16 @@ extension ProgramTarget {
 
     private static func check(
         _ host: DomainHosts.Host, _ subject: String, _ workload: WorkloadName, _ view: DomainView
-    ) throws(Complaint) {
+    ) throws(CommandError) {
         let name = host.hostStatus.host
         guard host.isAlive else {
-            throw Complaint("\(subject) \(name), which doesn't answer", fix: "see mesh ps")
+            throw CommandError("\(subject) \(name), which doesn't answer", fix: "see mesh ps")
         }
         guard host.hostStatus.details.instances != nil else {
-            throw Complaint("\(subject) \(name), which runs an earlier release", fix: "do it on \(name)")
+            throw CommandError("\(subject) \(name), which runs an earlier release", fix: "do it on \(name)")
         }
         guard view.domain?.mayOperate(workload) == true else {
-            throw Complaint(
+            throw CommandError(
                 "\(subject) \(name), and this host has no operator's key for it",
                 fix: "do it on \(name), or "
                     + OperatingHosts.advice(view.paths, or: "mesh trust operator-key"))
@@ -110,10 +110,10 @@ extension ProgramTarget {
     }
 
     /// Where `--host` names another one, this host mustn't stand in for it.
-    private static func refuse(unless view: DomainView, _ name: String) throws(Complaint) {
+    private static func refuse(unless view: DomainView, _ name: String) throws(CommandError) {
         StandardError.write(view.warning)
         guard view.includesOwn else {
-            throw Complaint(
+            throw CommandError(
                 "\(view.known.first?.hostStatus.host ?? "that host") doesn't have \(name)", fix: "see mesh ps"
             )
         }
@@ -124,6 +124,6 @@ extension DomainHosts.Host {
     fileprivate var runningSlots: [Slot] {
         hostStatus.details.instances?.map { $0.row(at: KeyFiles.now()) }.filter { $0.state == .running }.map(
             \.slot)
-            ?? hostStatus.claims.filter { $0.value.standing != .completed }.map(\.key)
+            ?? hostStatus.assignments.filter { $0.value.standing != .completed }.map(\.key)
     }
 }

@@ -20,7 +20,7 @@ struct RemoteProgram {
         _ kind: HostQuery.Kind, _ order: ProgramOrder, isInteractive: Bool, at target: ProgramTarget,
         _ paths: MeshPaths
     ) throws -> Never {
-        let status = try Complaint.at(target.host) {
+        let status = try CommandError.at(target.host) {
             let socket = try HostSocket(calling: [target.host], paths)
             defer { withExtendedLifetime(socket) {} }
             let connection = try socket.dial(
@@ -53,7 +53,7 @@ struct RemoteProgram {
                 Poll.Source.input)
             if Poll.wait(for: &polled, milliseconds: 1_000) == .timedOut {
                 misses = link.stream.isPeerAlive?() == false ? misses + 1 : 0
-                guard misses < RemoteProgram.missesMaximum else { throw Complaint.silence }
+                guard misses < RemoteProgram.missesMaximum else { throw CommandError.silence }
             }
             if polled[0].isReady {
                 if let status = try take(try link.answerBytes(within: HostLink.silenceSeconds)) {
@@ -69,7 +69,7 @@ struct RemoteProgram {
     /// Seconds without heartbeats; a shell outlives a short cut.
     private static let missesMaximum = 10
 
-    private mutating func take(_ frame: [UInt8]) throws(Complaint) -> Int32? {
+    private mutating func take(_ frame: [UInt8]) throws(CommandError) -> Int32? {
         switch frame.first.flatMap(ProgramFrame.init) {
         case .output?: try StandardOutput.write(Array(frame.dropFirst()))
         case .error?: _ = writeAll(STDERR_FILENO, Array(frame.dropFirst()))
@@ -84,7 +84,8 @@ struct RemoteProgram {
         var buffer = [UInt8](repeating: 0, count: ProgramFrame.inputBytes)
         let count = read(STDIN_FILENO, &buffer, buffer.count)
         if count < 0, errno == EAGAIN || errno == EINTR { return }
-        (hasInput, credit) = (count > 0, credit - 1)
+        hasInput = count > 0
+        credit = credit - 1
         try? link.send(.bytes(ProgramFrame.input.with(buffer.prefix(max(0, count)))))
     }
 

@@ -7,7 +7,7 @@ import SystemIO
 import Volumes
 import Workloads
 
-struct VolumeBackup: Verb {
+struct VolumeBackup: Command {
     static let configuration = CommandConfiguration(
         commandName: "backup",
         abstract: "Write a volume into a tar file, or back it up as its service's file says.",
@@ -33,12 +33,12 @@ struct VolumeBackup: Verb {
         guard file == nil || !newRepository else { throw ValidationError("--new-repository takes no file") }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
-        let volume = try KeptVolume.named(self.volume, in: paths)
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
+        let volume = try ManagedVolume.named(self.volume, in: paths)
         guard let file else { return try backUp(volume, paths) }
         try volume.refuseBrokenLink()
-        let moment = VolumeMoment(of: [volume], paths)
+        let moment = PointInTimeVolumes(of: [volume], paths)
         defer { withExtendedLifetime(moment) {} }
         let pause = moment.pauseMilliseconds
         var doubt = moment.doubt ?? ""
@@ -57,13 +57,13 @@ struct VolumeBackup: Verb {
             json: options.json, adding: ["consistent": .bool(doubt.isEmpty), "pause_ms": .number(pause)])
     }
 
-    private func backUp(_ volume: KeptVolume, _ paths: MeshPaths) throws -> Answer {
+    private func backUp(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
         let own = ImageHost.ownName(paths)
         let group = try VolumeGroup.known(paths).first {
             $0.volumes.contains(volume.title) && ($0.home.isEmpty || $0.home == own)
         }
         guard let backup = group.flatMap({ ScheduledBackup($0, paths) }) else {
-            throw Complaint(
+            throw CommandError(
                 "no service of this host backs \(volume.title) up",
                 fix: "name a file, or write backup: into the service's", exitCode: 64)
         }
@@ -72,23 +72,25 @@ struct VolumeBackup: Verb {
     }
 
     /// - Returns: false where a file has changed meanwhile.
-    private func pack(_ volume: KeptVolume, from moment: VolumeMoment, into file: String) throws -> Bool {
+    private func pack(_ volume: ManagedVolume, from moment: PointInTimeVolumes, into file: String) throws
+        -> Bool
+    {
         let draft = "\(file).\(getpid())"
         let packing =
             ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
             .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
-        let run = try InsideRun.run(
+        let run = try UserNamespaceRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs"] + packing
-                + ["--force-local", "--file", draft, "--directory", moment.folder, "--"] + moment.members)
+                + ["--force-local", "--file", draft, "--directory", moment.directory, "--"] + moment.members)
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
-            throw Complaint(
-                "\(volume.title) can't be written to \(file): \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "\(volume.title) can't be written to \(file): \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check whether the file's disk has room")
         }
         guard Durable.sync(draft), Durable.rename(draft, to: file) else {
             defer { unlink(draft) }
-            throw DiskRoom.failure(file)
+            throw DiskSpace.failure(file)
         }
         return run.hasSucceeded
     }

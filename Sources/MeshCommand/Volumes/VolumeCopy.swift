@@ -2,7 +2,7 @@ import ArgumentParser
 import HostClient
 import HostSupport
 
-struct VolumeCopy: Verb {
+struct VolumeCopy: Command {
     static let configuration = CommandConfiguration(
         commandName: "copy", abstract: "Renew the copies of a volume now.",
         discussion: """
@@ -14,18 +14,18 @@ struct VolumeCopy: Verb {
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place.value)
+    func answer() throws -> CommandOutput {
+        let hosts = try DomainHosts.needed(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         guard group.copies > 1 else {
-            throw Complaint(
+            throw CommandError(
                 "\(group.title) has no copies", fix: "write copies: 2 into its file, in compose under x-mesh")
         }
         guard !group.home.isEmpty else {
-            throw Complaint(
+            throw CommandError(
                 "no other host can keep a copy of \(group.title)'s data", fix: "add one by mesh invite")
         }
-        let link = try Complaint.at(group.home) { try HostLink(to: group.home, options.place.paths) }
+        let link = try CommandError.at(group.home) { try HostLink(to: group.home, options.directories.paths) }
         guard
             case .renewed(let holders, _, let pause) = try link.ask(
                 .renew(volume: group.volumes[0], to: "", isLast: false))
@@ -37,6 +37,6 @@ struct VolumeCopy: Verb {
         let text =
             "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")), with "
             + (pause == 0 ? "no pause" : "a pause of \(pause) ms")
-        return Answer(text: (options.json ? "\(facts)" : Table.visible(text)) + "\n")
+        return CommandOutput(text: (options.json ? "\(facts)" : Table.visible(text)) + "\n")
     }
 }

@@ -6,7 +6,7 @@ import Placement
 import Volumes
 import Workloads
 
-struct VolumeList: Verb {
+struct VolumeList: Command {
     static let configuration = CommandConfiguration(
         commandName: "list",
         abstract: "Show the volumes that mesh keeps, whose they are, and the ages of their copies.",
@@ -23,14 +23,15 @@ struct VolumeList: Verb {
         var users: [String]
         var bytes: Int?
         /// Nil on another host.
-        var folder: String?
+        var directory: String?
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
-        let warning = LeftChanges.sweep(paths).map { Table.visible("mesh: \($0)") + "\n" }.joined()
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
+        let warning = OrphanedChanges.sweep(paths).map { Table.visible("mesh: \($0)") + "\n" }.joined()
         let domain = DomainHosts.ofVolumes(paths)
-        let (hosts, groups) = (try domain?.all() ?? [], try domain?.groups() ?? [])
+        let hosts = try domain?.all() ?? []
+        let groups = try domain?.groups() ?? []
         let own = ImageHost.ownName(paths) ?? ""
         // This host's own records are newer than its status.
         let held: [(host: String, record: VolumeRecord)] =
@@ -46,7 +47,9 @@ struct VolumeList: Verb {
         let rows = try rows(groups, held.map(\.record).filter(\.isCopy), own: own) + aside
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
         var table = Table(["VOLUME", ">SIZE", "USED BY"] + (isWide ? ["HOST", "COPIES"] : []))
-        var (here, elsewhere, notes) = ([JSON](), [JSON](), "")
+        var here = [JSON]()
+        var elsewhere = [JSON]()
+        var notes = ""
         for row in rows {
             let records = held.filter { $0.record.volumes.contains(row.volume) }.sorted { $0.host < $1.host }
             let copies = records.filter(\.record.isCopy)
@@ -67,26 +70,26 @@ struct VolumeList: Verb {
                 notes += Table.visible("\(row.volume): \(note)") + "\n"
             }
             let facts = VolumeList.json(row, copies, trouble, takeover, record?.takeover)
-            if row.folder == nil { elsewhere.append(facts) } else { here.append(facts) }
+            if row.directory == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
             let facts = JSON.object(["volumes": .list(here), "elsewhere": .list(elsewhere)])
-            return Answer(text: "\(facts)\n", warning: warning)
+            return CommandOutput(text: "\(facts)\n", warning: warning)
         }
-        return Answer(
+        return CommandOutput(
             text: rows.isEmpty ? "No volume is stored here.\n" : table.text + notes, warning: warning)
     }
 
     private func rows(_ groups: [VolumeGroup], _ copies: [VolumeRecord], own: String) throws -> [Row] {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         let kept = try RunnerClient(paths)?.list() ?? []
-        var rows = KeptVolume.all(in: paths).map { volume in
-            let run = try? InsideRun.run(["du", "-sbD", "--", volume.folder])
+        var rows = ManagedVolume.all(in: paths).map { volume in
+            let run = try? UserNamespaceRun.run(["du", "-sbD", "--", volume.directory])
             return Row(
                 volume: volume.title, host: own,
                 users: volume.users(kept, in: paths).map(\.workload.description),
                 bytes: run.flatMap { Int(String(decoding: $0.output.prefix { $0 != 9 }, as: UTF8.self)) },
-                folder: volume.folder)
+                directory: volume.directory)
         }
         for group in groups where group.home != own {
             for volume in group.volumes {
@@ -121,7 +124,7 @@ struct VolumeList: Verb {
         }
         return .object([
             "volume": .text(row.volume), "bytes": row.bytes.map { .number($0) } ?? .null,
-            "used_by": .list(row.users.map { .text($0) }), "folder": row.folder.map { .text($0) } ?? .null,
+            "used_by": .list(row.users.map { .text($0) }), "folder": row.directory.map { .text($0) } ?? .null,
             "host": row.host.isEmpty ? .null : .text(row.host), "copies": .list(list),
             "trouble": trouble.isEmpty ? .null : .text(trouble), "takeover": takeover?.json ?? .null,
             "last_takeover": last?.json ?? .null,

@@ -5,7 +5,7 @@ import Placement
 import Volumes
 import Workloads
 
-struct VolumeMove: Verb {
+struct VolumeMove: Command {
     static let configuration = CommandConfiguration(
         commandName: "move", abstract: "Move a volume to another host, with its service.",
         discussion: """
@@ -17,14 +17,14 @@ struct VolumeMove: Verb {
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place.value)
+    func answer() throws -> CommandOutput {
+        let hosts = try DomainHosts.needed(options.directories.value)
         let group = try hosts.group(withVolume: volume)
         let hostStatus = try HostDuty.hostStatus(of: host, hosts)
         var outcome = "is on \(host) already"
         if hosts.scope == .domain, group.home != host {
             guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
-                throw Complaint(
+                throw CommandError(
                     "\(host) can't have \(group.title): \(try VolumeMove.objection(hostStatus, group, hosts))",
                     fix: "name another host")
             }
@@ -35,7 +35,8 @@ struct VolumeMove: Verb {
             "workloads": .list(group.workloads.map { .text($0) }),
             "host": .text(host), "done": .bool(true), "outcome": .text(outcome),
         ])
-        return Answer(text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
+        return CommandOutput(
+            text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
     }
 
     static func objection(_ hostStatus: HostStatus, _ group: VolumeGroup, _ hosts: DomainHosts) throws

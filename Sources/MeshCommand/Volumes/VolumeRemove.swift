@@ -5,7 +5,7 @@ import Images
 import Placement
 import Volumes
 
-struct VolumeRemove: Verb {
+struct VolumeRemove: Command {
     static let configuration = CommandConfiguration(
         commandName: "remove", abstract: "Remove volumes, with their data and their copies.",
         discussion: """
@@ -17,32 +17,32 @@ struct VolumeRemove: Verb {
         [String]
     @OptionGroup var options: ReportOptions
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let records = VolumeRecords(paths: paths)
         let copied = names.filter {
-            FileStatus(KeptVolume($0, in: paths).folder) == nil && !records.copies(of: [$0]).isEmpty
+            FileStatus(ManagedVolume($0, in: paths).directory) == nil && !records.copies(of: [$0]).isEmpty
         }
-        let volumes = try names.filter { !copied.contains($0) }.map { try KeptVolume.named($0, in: paths) }
+        let volumes = try names.filter { !copied.contains($0) }.map { try ManagedVolume.named($0, in: paths) }
         for volume in volumes {
-            try volume.refuseRunning(options.place.value)
+            try volume.refuseRunning(options.directories.value)
             try volume.refuseMounted()
         }
-        var answer = Answer(text: "")
+        var answer = CommandOutput(text: "")
         for name in copied {
             for record in records.copies(of: [name]) {
                 try HeldCopy(of: record.volumes, paths).remove(record)
             }
             answer.text +=
-                VolumeOutcome(KeptVolume(name, in: paths), "this host's copy is removed").answer(
+                VolumeOutcome(ManagedVolume(name, in: paths), "this host's copy is removed").answer(
                     json: options.json
                 ).text
         }
         for volume in volumes {
-            let run = try InsideRun.removeTrees([volume.folder])
+            let run = try UserNamespaceRun.removeTrees([volume.directory])
             guard run.hasSucceeded else {
-                throw Complaint(
-                    "\(volume.title) can't be removed: \(ImageTrouble.lastWords(run.complaints))",
+                throw CommandError(
+                    "\(volume.title) can't be removed: \(ImageToolErrors.lastOutput(run.errorOutput))",
                     fix: "try again")
             }
             records.forget(volume.title)
@@ -56,7 +56,7 @@ struct VolumeRemove: Verb {
     ///
     /// - Returns: a line for each one that stays.
     private func removeCopies(of volume: String) throws -> String {
-        let paths = options.place.paths
+        let paths = options.directories.paths
         guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
         let group = try hosts.groups().first { $0.volumes.contains(volume) }
         guard group?.home ?? own == own else { return "" }

@@ -1,9 +1,9 @@
-// A volume filled with what somebody has packed, who may be a stranger.
+// A volume filled with what somebody has packed, who may be an outsider.
 //
 // Theory of operation
 //
-//   The archive is unpacked beside the volume, in a folder that nobody else may enter, by a program that can write nowhere
-//   else and makes no devices (`InsideRun.unpack`). Only a single folder or file is taken, never a link. It takes the
+//   The archive is unpacked beside the volume, in a directory that nobody else may enter, by a program that can write nowhere
+//   else and makes no devices (`UserNamespaceRun.unpack`). Only a single directory or file is taken, never a link. It takes the
 //   volume's place in one step, once it is on the disk. So the volume is always whole, the old one or the new one.
 
 import ArgumentParser
@@ -18,7 +18,7 @@ import SystemIO
 import Volumes
 import Workloads
 
-struct VolumeRestore: Verb {
+struct VolumeRestore: Command {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore a volume from a backup.",
         discussion: """
@@ -59,32 +59,32 @@ struct VolumeRestore: Verb {
         sync -f "$3"
         """
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         let parts = volume.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 2, WorkloadName.isLabel(parts[0]),
             (try? ConfigurationGrammar.volumeName(parts[1])) != nil
         else {
-            throw Complaint("\"\(volume)\" is no volume's name", fix: "write NAMESPACE/NAME", exitCode: 64)
+            throw CommandError("\"\(volume)\" is no volume's name", fix: "write NAMESPACE/NAME", exitCode: 64)
         }
-        let volume = KeptVolume(
-            namespace: parts[0], name: parts[1], folder: paths.volumeFolder(parts[1], of: parts[0]))
-        try volume.refuseRunning(options.place.value)
+        let volume = ManagedVolume(
+            namespace: parts[0], name: parts[1], directory: paths.volumeDirectory(parts[1], of: parts[0]))
+        try volume.refuseRunning(options.directories.value)
         if backup {
-            let (volumes, age) = try BackupRestore.restore(volume, from: file, options.place.value)
-            var answer = answer(volumes, "is as it was backed up \(Amount.span(seconds: age)) ago")
+            let (volumes, age) = try BackupRestore.restore(volume, from: file, options.directories.value)
+            var answer = answer(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
             let next = try BackupRestore.resume(volume, paths)
             if !next.isEmpty { answer.warning += Table.visible("mesh: \(next)") + "\n" }
             return answer
         }
         guard let file else { return try useCopy(volume, paths) }
         guard FileStatus(file) != nil else {
-            throw Complaint("\(file) can't be read: \(errorText(errno))", fix: "check its name")
+            throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
         }
         try volume.refuseMounted()
-        if let link = FileStatus(volume.folder, followsLink: false), link.isLink {
-            throw Complaint(
-                "\(volume.folder) is a link, and what it leads to stays as it is",
+        if let link = FileStatus(volume.directory, followsLink: false), link.isLink {
+            throw CommandError(
+                "\(volume.directory) is a link, and what it leads to stays as it is",
                 fix: "remove the link first, or unpack \(file) there")
         }
         try restore(volume, from: file, paths)
@@ -92,56 +92,60 @@ struct VolumeRestore: Verb {
         return VolumeOutcome(volume, "is as \(file) has it").answer(json: options.json)
     }
 
-    private func useCopy(_ volume: KeptVolume, _ paths: MeshPaths) throws -> Answer {
+    private func useCopy(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
         guard let record = VolumeRecords(paths: paths).copies(of: [volume.title]).first else {
-            throw Complaint(
+            throw CommandError(
                 "this host has no copy of \(volume.title)", fix: "name a file of mesh volume backup",
                 exitCode: 64)
         }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
         return answer(
-            record.volumes.map { KeptVolume($0, in: paths) },
+            record.volumes.map { ManagedVolume($0, in: paths) },
             "is as it was on \(record.source) \(record.age) ago")
     }
 
-    private func answer(_ volumes: [KeptVolume], _ outcome: String) -> Answer {
-        Answer(text: volumes.map { VolumeOutcome($0, outcome).answer(json: options.json).text }.joined())
+    private func answer(_ volumes: [ManagedVolume], _ outcome: String) -> CommandOutput {
+        CommandOutput(
+            text: volumes.map { VolumeOutcome($0, outcome).answer(json: options.json).text }.joined())
     }
 
-    private func restore(_ volume: KeptVolume, from file: String, _ paths: MeshPaths) throws(Complaint) {
-        let home = FilePath.folder(of: volume.folder)
-        try PrivateFolder.make(home, in: paths)
+    private func restore(_ volume: ManagedVolume, from file: String, _ paths: MeshPaths) throws(CommandError)
+    {
+        let home = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(home, in: paths)
         let lock = open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0 else {
-            throw Complaint("another volume of \(volume.namespace) is being restored", fix: "wait for that")
+            throw CommandError(
+                "another volume of \(volume.namespace) is being restored", fix: "wait for that")
         }
         // No volume's name begins so.
-        let (draft, whole) = ("\(home)/.\(volume.name).coming", "\(home)/.\(volume.name).whole")
-        let run = try InsideRun.unpack(VolumeRestore.script, [file, draft, whole], into: home)
+        let draft = "\(home)/.\(volume.name).coming"
+        let whole = "\(home)/.\(volume.name).whole"
+        let run = try UserNamespaceRun.unpack(VolumeRestore.script, [file, draft, whole], into: home)
         guard run.hasSucceeded else {
-            if InsideRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
-            throw Complaint(
-                "\(file) can't be restored: \(ImageTrouble.lastWords(run.complaints))",
+            if UserNamespaceRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
+            throw CommandError(
+                "\(file) can't be restored: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "name a file of mesh volume backup")
         }
-        guard VolumeRestore.exchange(whole, volume.folder), Durable.syncName(volume.folder) else {
-            throw WriteFailure.unwritable(volume.folder)
+        guard VolumeRestore.exchange(whole, volume.directory), Durable.syncName(volume.directory) else {
+            throw WriteFailure.unwritable(volume.directory)
         }
         // What was there before.
-        _ = try? InsideRun.removeTrees([whole])
+        _ = try? UserNamespaceRun.removeTrees([whole])
     }
 
     /// - Returns: false with errno where all is as it was.
-    private static func exchange(_ new: String, _ place: String) -> Bool {
-        guard FileStatus(place, followsLink: false) != nil else { return rename(new, place) == 0 }
-        if mesh_exchange(new, place) == 0 { return true }
+    private static func exchange(_ new: String, _ location: String) -> Bool {
+        guard FileStatus(location, followsLink: false) != nil else { return rename(new, location) == 0 }
+        if mesh_exchange(new, location) == 0 { return true }
         // A file system that can't.
         let old = new + ".old"
-        guard errno == EINVAL, rename(place, old) == 0 else { return false }
-        if rename(new, place) == 0 { return rename(old, new) == 0 }
+        guard errno == EINVAL, rename(location, old) == 0 else { return false }
+        if rename(new, location) == 0 { return rename(old, new) == 0 }
         let code = errno
-        rename(old, place)
+        rename(old, location)
         errno = code
         return false
     }

@@ -4,7 +4,7 @@ import HostSupport
 import Identity
 import Inspection
 
-struct Why: Verb {
+struct Why: Command {
     static let configuration = CommandConfiguration(
         commandName: "why", abstract: "List recent refusals, each with the line that would allow it.",
         discussion: """
@@ -34,12 +34,12 @@ struct Why: Verb {
         }
     }
 
-    func answer() throws -> Answer {
-        let paths = options.place.paths
+    func answer() throws -> CommandOutput {
+        let paths = options.directories.paths
         var report = try WhyReport(about: workload, hosts: hosts.value, paths)
         if let workload, !report.knowsWorkload {
             report.view.tellWarning()
-            throw Complaint(
+            throw CommandError(
                 "nothing here has had the name \"\(workload)\"",
                 fix: KnownNames(paths, try Instance.all(in: paths)).suggestion(for: workload)
                     ?? "see mesh why without a name")

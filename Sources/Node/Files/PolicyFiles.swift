@@ -5,7 +5,7 @@
 //   policy/replaced-1, …        the last one of each other key; they come back if their successor's key is revoked
 //
 // They are public, and believed by their signatures alone; they are their owner's all the same, as
-// everything of the state folder is.
+// everything of the state directory is.
 
 import Identity
 import Primitives
@@ -22,7 +22,7 @@ enum PolicyFiles {
     }
 
     private static func replacedFiles(_ paths: MeshPaths) -> [String] {
-        (1...Limits.policySettlesMaximum).map { "\(paths.policyFolder)/replaced-\($0)" }
+        (1...Limits.policySettlesMaximum).map { "\(paths.policyDirectory)/replaced-\($0)" }
     }
 
     private static func read(_ files: [String]) throws(FileError) -> [[UInt8]] {
@@ -36,7 +36,7 @@ enum PolicyFiles {
 
     /// Keeps what is held, before anybody is told of it.
     static func keep(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
-        try Directory.makePrivate(paths.policyFolder)
+        try Directory.makePrivate(paths.policyDirectory)
         // The others first: after a crash on the way one is there twice, and none is lost.
         for (path, bytes) in zip(paths.policyFiles, policies).reversed() {
             try FileBytes.replace(path, with: bytes)

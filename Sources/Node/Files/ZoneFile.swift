@@ -12,7 +12,7 @@ enum ZoneFile {
             return try FileBytes.readPrivate(paths.zoneFile, limit: Limits.zoneBytesMaximum)
                 .flatMap { Zone(String(decoding: $0, as: UTF8.self)) }
         } catch {
-            // Callers on this host then prefer nobody but those on it, until the runner says it anew.
+            // Callers on this host then prefer nobody but those on it, until the runner says it again.
             logger.error("\(error)")
             return nil
         }

@@ -9,7 +9,7 @@
 //   issuer/issuer.key     32 bytes
 //   issuer/issuer.cert    the issuer's certificate, as encoded
 //
-//   A local domain's trust folder is made beside its place, and renamed once it is whole and on the disk:
+//   A local domain's trust directory is made beside its place, and renamed once it is whole and on the disk:
 //   nobody ever sees half of one. Its issuer follows, and can be made again from the root's key. Nothing
 //   else that is missing or damaged is ever replaced: the error names the file, and a person decides.
 
@@ -52,7 +52,7 @@ enum DomainFiles {
             let bytes = try FileBytes.readPrivate(
                 paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum)
         else {
-            guard access(paths.trustFolder, F_OK) != 0 else {
+            guard access(paths.trustDirectory, F_OK) != 0 else {
                 throw missing(paths.trustBundleFile, paths)
             }
             return nil
@@ -94,7 +94,7 @@ enum DomainFiles {
         if domain.needsRenewal(at: now.wall) {
             do {
                 if let renewed = try domain.renewed(
-                    at: now.wall, for: TestSpans.issuerLifetime, serial: .random(in: 1...UInt64.max))
+                    at: now.wall, for: TestDurations.issuerLifetime, serial: .random(in: 1...UInt64.max))
                 {
                     domain = renewed
                     try FileBytes.replace(
@@ -138,19 +138,20 @@ enum DomainFiles {
 
 extension DomainFiles {
     private static func makeLocal(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
-        // With an issuer but no trust folder, a domain was here. A new one in its place would be another.
+        // With an issuer but no trust directory, a domain was here. A new one in its place would be another.
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
             throw FileError(
-                paths.trustFolder, "missing, though \(paths.issuerFolder) is there",
-                fix: "restore it from a backup, or move \(paths.issuerFolder) away too to start over")
+                paths.trustDirectory, "missing, though \(paths.issuerDirectory) is there",
+                fix: "restore it from a backup, or move \(paths.issuerDirectory) away too to start over")
         }
-        let (root, discovery) = (SecretBytes.random(), SecretBytes.random())
+        let root = SecretBytes.random()
+        let discovery = SecretBytes.random()
         let rootKey = SigningKeyPair(seed: root)
         do {
             let published = Published(
                 bundle: try IssuerDomain.localBundle(rootKey: rootKey, at: now.wall),
                 discoveryKey: DiscoveryKey(discovery.bytes)!)
-            try makeTrustFolder(
+            try makeTrustDirectory(
                 paths,
                 [
                     (paths.rootKeyFile, root.bytes), (paths.discoveryKeyFile, discovery.bytes),
@@ -160,7 +161,7 @@ extension DomainFiles {
         } catch let error as FileError {
             throw error
         } catch {
-            throw FileError(paths.trustFolder, "no local domain: \(error)", fix: "check the clock")
+            throw FileError(paths.trustDirectory, "no local domain: \(error)", fix: "check the clock")
         }
     }
 
@@ -177,7 +178,7 @@ extension DomainFiles {
         } catch {
             throw FileError(paths.issuerCertificateFile, "\(error)", fix: "check the clock")
         }
-        try Directory.makePrivate(paths.issuerFolder)
+        try Directory.makePrivate(paths.issuerDirectory)
         try FileBytes.replace(paths.issuerKeyFile, with: seed.bytes)
         try FileBytes.replace(paths.issuerCertificateFile, with: certificate.encoded)
         return IssuerDomain(
@@ -185,24 +186,24 @@ extension DomainFiles {
             issuerCertificate: certificate, rootKey: rootKey)
     }
 
-    /// Makes the trust folder, by rename. What an interrupted attempt left beside it is removed: it
+    /// Makes the trust directory, by rename. What an interrupted attempt left beside it is removed: it
     /// never was a domain.
-    private static func makeTrustFolder(
+    private static func makeTrustDirectory(
         _ paths: MeshPaths, _ files: [(path: String, bytes: [UInt8])]
     ) throws(FileError) {
-        let fresh = paths.trustFolder + ".new"
+        let fresh = paths.trustDirectory + ".new"
         try removeTree(fresh)
         // Launches of all users read the bundle of a shared node's domain; keys are for it alone everywhere.
-        let isShared = RuntimeFolder(paths: paths).isShared
+        let isShared = RuntimeDirectory(paths: paths).isShared
         guard mkdir(fresh, isShared ? 0o711 : 0o700) == 0 else { throw FileError(fresh, call: "mkdir") }
         for file in files {
             try FileBytes.create(
-                fresh + file.path.dropFirst(paths.trustFolder.count), with: file.bytes,
+                fresh + file.path.dropFirst(paths.trustDirectory.count), with: file.bytes,
                 mode: isShared && file.path == paths.trustBundleFile ? 0o644 : 0o600)
         }
         try Directory.sync(fresh)
-        guard rename(fresh, paths.trustFolder) == 0 else {
-            throw FileError(paths.trustFolder, call: "rename")
+        guard rename(fresh, paths.trustDirectory) == 0 else {
+            throw FileError(paths.trustDirectory, call: "rename")
         }
         try Directory.sync(paths.state)
     }
@@ -242,7 +243,7 @@ extension DomainFiles {
     }
 
     private static func restoring(_ paths: MeshPaths) -> String {
-        "restore it from a backup, or move \(paths.trustFolder) and \(paths.issuerFolder) away to begin a"
+        "restore it from a backup, or move \(paths.trustDirectory) and \(paths.issuerDirectory) away to begin a"
             + " new trust domain"
     }
 }

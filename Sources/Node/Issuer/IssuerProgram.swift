@@ -14,7 +14,7 @@ enum IssuerProgram {
     /// Serves the listening socket that the node has left as descriptor 3, until the node ends.
     static func run() -> Int32 {
         guard Socket.value(.general(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
-            NodeProgram.complain("the issuer is started by mesh-node, not by hand")
+            NodeProgram.printError("the issuer is started by mesh-node, not by hand")
             return NodeProgram.failure
         }
         // Where the kernel has no such call (before 5.9), the issuer keeps what it inherits.
@@ -23,7 +23,7 @@ enum IssuerProgram {
         guard getppid() != 1 else { return 0 }
         let watch: ProcessWatch
         do { watch = try ProcessWatch() } catch {
-            NodeProgram.complain("\(error)")
+            NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
         let paths = MeshPaths.current()
@@ -51,7 +51,7 @@ enum IssuerProgram {
             return NIOLoopBound(server, eventLoop: eventLoop)
         }
         do { return try started.wait() } catch {
-            NodeProgram.complain("the issuer's socket can't be served: \(error)")
+            NodeProgram.printError("the issuer's socket can't be served: \(error)")
             exit(NodeProgram.failure)
         }
     }
@@ -69,8 +69,8 @@ struct DomainSource: Sendable {
     }
 
     /// Serves all users of the host, as a user of its own.
-    var isShared: Bool { RuntimeFolder(paths: paths).isShared }
-    var isSystem: Bool { RuntimeFolder(paths: paths).isSystem }
+    var isShared: Bool { RuntimeDirectory(paths: paths).isShared }
+    var isSystem: Bool { RuntimeDirectory(paths: paths).isSystem }
 
     mutating func current(at now: Now) throws(FileError) -> IssuerDomain {
         if let domain, stamp == DomainFiles.stamp(paths), !domain.needsRenewal(at: now.wall) {

@@ -40,7 +40,7 @@ final class IssuerServer: ServerConnectionDelegate {
         head = IssuedPolicyHead(paths: source.paths)
         hosts = HostRegistrar(paths: source.paths)
         policy = IssuerPolicy(
-            ownUserID: geteuid(), isSystem: source.isSystem, leafLifetime: TestSpans.leafLifetime)
+            ownUserID: geteuid(), isSystem: source.isSystem, leafLifetime: TestDurations.leafLifetime)
     }
 
     func serve(_ listener: Int32) {
@@ -153,7 +153,7 @@ final class IssuerServer: ServerConnectionDelegate {
 
     /// Once an hour, from 66 % of the issuer's life on: only an operator can have it renewed.
     private func warn(of issuer: Certificate, at now: Now) {
-        let life = CertificateLife(of: issuer)
+        let life = CertificateLifetime(of: issuer)
         guard life.isAlarming(at: now.wall), warned.map({ now.monotonic - $0 >= .seconds(3600) }) ?? true
         else { return }
         warned = now.monotonic

@@ -13,7 +13,7 @@ struct RightsFile {
     /// What the log says already, by process.
     private var known: [Int32: SavedRights] = [:]
 
-    /// From this size on, a log that is mostly history is written anew.
+    /// From this size on, a log that is mostly history is rewritten.
     private static let compactionBytes = 1 << 20
 
     init(path: String) { self.path = path }
@@ -50,7 +50,7 @@ struct RightsFile {
 
     /// Adds what the log doesn't say yet of one process.
     ///
-    /// - Parameter all: what every process holds now, for a log that must be written anew.
+    /// - Parameter all: what every process holds now, for a log that must be rewritten.
     mutating func save(_ rights: SavedRights, all: () -> [SavedRights]) {
         let before = known[rights.processID].flatMap { $0.startTime == rights.startTime ? $0 : nil }
         var lines: [UInt8] = []

@@ -85,9 +85,9 @@ struct HostRegistrar {
         var register = try register ?? read(at: now)
         defer { self.register = register }
         switch order {
-        case .invite(let proof, let names, let span, let hosts, let manages):
+        case .invite(let proof, let names, let duration, let hosts, let manages):
             try register.invite(
-                proof, toRun: names, places: hosts, for: span, manages: manages,
+                proof, toRun: names, places: hosts, for: duration, manages: manages,
                 bundle: domain.bundle.encoded,
                 at: now.monotonic)
             try save(invitationsOf: register, at: now)
@@ -204,7 +204,7 @@ struct HostRegistrar {
     /// From half of its life on. A manager that gets no answer renews its own (`IssuerDomain.needsRenewal`).
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
-        guard domain.rootKey == nil, now >= CertificateLife(of: certificate).half,
+        guard domain.rootKey == nil, now >= CertificateLifetime(of: certificate).half,
             let name = certificate.hostName
         else { return .done }
         let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)

@@ -13,7 +13,9 @@ struct HostSigner {
     /// Nil where this host is no manager.
     init?(_ domain: IssuerDomain, at now: WallTime) {
         guard let root = domain.activeRoot else { return nil }
-        (self.domain, self.root, self.now) = (domain, root, now)
+        self.domain = domain
+        self.root = root
+        self.now = now
     }
 
     /// The certificate, where it is that of this issuer and the domain trusts it now.
@@ -49,17 +51,17 @@ struct HostSigner {
     /// The root that has signed a certificate gets some time to renew it, and so does the first host's.
     func isTurn(after former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.root(of: former) != nil else { return true }
-        return former.issuerKeyID == root.publicKey.keyID || now >= CertificateLife(of: former).handover
+        return former.issuerKeyID == root.publicKey.keyID || now >= CertificateLifetime(of: former).handover
     }
 
     func certificate(_ host: HostRegister.Host) throws -> Certificate {
         try host.certificate(
-            of: domain.bundle.trustDomain, by: root, at: now, for: TestSpans.issuerLifetime,
+            of: domain.bundle.trustDomain, by: root, at: now, for: TestDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max))
     }
 
     func certificate(_ request: PolicyKeyRequest) throws -> Certificate {
-        let life = TestSpans.issuerLifetime
+        let life = TestDurations.issuerLifetime
         let kind = request.kind ?? .policy
         return try CertificateContents(
             operating: kind, in: domain.bundle.trustDomain, key: request.key, names: [.everything],

@@ -160,7 +160,7 @@ struct ManagerRegistrar {
         guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
         guard next != bundle else { return }
         // Launches of all users read the bundle of a shared node's domain.
-        let mode: mode_t = RuntimeFolder(paths: paths).isShared ? 0o644 : 0o600
+        let mode: mode_t = RuntimeDirectory(paths: paths).isShared ? 0o644 : 0o600
         try FileBytes.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
         let names = next.roster.managers.map(\.host).joined(separator: ", ")
         NodeProgram.say("the trust bundle has the number \(next.sequence); managers: \(names)")

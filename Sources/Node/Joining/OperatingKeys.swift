@@ -19,22 +19,24 @@ import Transport
 import Workloads
 
 struct OperatingKeys {
-    private struct Place {
+    private struct KeyLocation {
         let kind: CertificateContents.Kind
         let key: String
         let certificate: String
         var nextKey: String { key + ".next" }
     }
 
-    private let places: [Place]
-    private let folder: String
+    private let locations: [KeyLocation]
+    private let directory: String
 
     init(paths: MeshPaths) {
-        folder = paths.policyFolder
-        places = [
-            Place(
-                kind: .placement, key: folder + "/placement.key", certificate: folder + "/placement.cert"),
-            Place(kind: .policy, key: folder + "/policy.key", certificate: folder + "/policy.cert"),
+        directory = paths.policyDirectory
+        locations = [
+            KeyLocation(
+                kind: .placement, key: directory + "/placement.key",
+                certificate: directory + "/placement.cert"),
+            KeyLocation(
+                kind: .policy, key: directory + "/policy.key", certificate: directory + "/policy.cert"),
         ]
     }
 
@@ -46,21 +48,21 @@ struct OperatingKeys {
         guard domain.issuerCertificate.names.contains(.everything) || domain.activeRoot != nil,
             !revokes(issuer.keyID)
         else { return nil }
-        for place in places {
-            let own = try OperatingKeys.key(place.key)
-            let certificate = try self.certificate(place)
+        for location in locations {
+            let own = try OperatingKeys.key(location.key)
+            let certificate = try self.certificate(location)
             var isForeign = own.map { revokes($0.publicKey.keyID) } ?? true
             if let host = certificate?.contents.hostKeyID, host != issuer.keyID { isForeign = true }
             if let own, let certificate, !isForeign, certificate.signingKey == own.publicKey,
-                now < CertificateLife(of: certificate).half,
+                now < CertificateLifetime(of: certificate).half,
                 domain.bundle.root(of: certificate) != nil
             {
                 continue
             }
             let pair: SigningKeyPair
-            if let own, !isForeign { pair = own } else { pair = try nextKey(place) }
+            if let own, !isForeign { pair = own } else { pair = try nextKey(location) }
             return PolicyKeyRequest(
-                domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: place.kind,
+                domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: location.kind,
                 former: certificate?.signingKey == pair.publicKey ? certificate : nil
             ).signed(by: pair, on: domain.issuerKey)
         }
@@ -69,31 +71,35 @@ struct OperatingKeys {
 
     /// Whoever brought it: it must be for a key that is here, and by a root of the bundle.
     func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
-        guard let place = places.first(where: { $0.kind == next.kind }) else { return }
-        let isNew = try OperatingKeys.key(place.key)?.publicKey != next.signingKey
-        let expected = isNew ? try OperatingKeys.key(place.nextKey)?.publicKey : next.signingKey
+        guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
+        let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey
+        let expected = isNew ? try OperatingKeys.key(location.nextKey)?.publicKey : next.signingKey
         guard expected == next.signingKey,
             next.contents.hostKeyID == domain.issuerKey.publicKey.keyID,
             domain.bundle.isByActiveRoot(next)
-        else { throw FileError(place.certificate, "another host's was offered", fix: "nothing has changed") }
-        if isNew, !Durable.rename(place.nextKey, to: place.key) { throw FileError(place.key, call: "rename") }
-        try FileBytes.replace(place.certificate, with: next.encoded)
+        else {
+            throw FileError(location.certificate, "another host's was offered", fix: "nothing has changed")
+        }
+        if isNew, !Durable.rename(location.nextKey, to: location.key) {
+            throw FileError(location.key, call: "rename")
+        }
+        try FileBytes.replace(location.certificate, with: next.encoded)
     }
 
     /// Key ids of those that are certified now: an operator's first, then the policy's. Copies of another host's aren't here.
     ///
     /// - Parameter issuer: the key id of this host's.
     func keyIDs(on issuer: [UInt8]?, at now: WallTime) -> [[UInt8]] {
-        places.compactMap { place in
-            guard let certificate = try? self.certificate(place), now < certificate.notAfter,
+        locations.compactMap { location in
+            guard let certificate = try? self.certificate(location), now < certificate.notAfter,
                 certificate.contents.hostKeyID == nil || certificate.contents.hostKeyID == issuer
             else { return nil }
             return certificate.signingKey.keyID
         }
     }
 
-    private func certificate(_ place: Place) throws(FileError) -> Certificate? {
-        let bytes = try FileBytes.readPrivate(place.certificate, limit: Limits.certificateBytesMaximum)
+    private func certificate(_ location: KeyLocation) throws(FileError) -> Certificate? {
+        let bytes = try FileBytes.readPrivate(location.certificate, limit: Limits.certificateBytesMaximum)
         return bytes.flatMap { try? Certificate(canonical: $0) }
     }
 
@@ -106,10 +112,10 @@ struct OperatingKeys {
         return SigningKeyPair(seed: SecretBytes(copying: bytes))
     }
 
-    private func nextKey(_ place: Place) throws(FileError) -> SigningKeyPair {
-        if let pair = try OperatingKeys.key(place.nextKey) { return pair }
-        try Directory.makePrivate(folder)
-        return try OperatingKeys.makeKey(place.nextKey)
+    private func nextKey(_ location: KeyLocation) throws(FileError) -> SigningKeyPair {
+        if let pair = try OperatingKeys.key(location.nextKey) { return pair }
+        try Directory.makePrivate(directory)
+        return try OperatingKeys.makeKey(location.nextKey)
     }
 
     static func makeKey(_ path: String) throws(FileError) -> SigningKeyPair {

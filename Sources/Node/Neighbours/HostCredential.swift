@@ -74,9 +74,9 @@ final class HostCredential {
         delay = min(delay * 2, Limits.seedDelayMaximum)
     }
 
-    private func renewLater(_ span: TimeAmount) {
+    private func renewLater(_ duration: TimeAmount) {
         timer?.cancel()
-        timer = eventLoop.assumeIsolated().scheduleTask(in: span) { self.renew() }
+        timer = eventLoop.assumeIsolated().scheduleTask(in: duration) { self.renew() }
     }
 
     /// The one that this host's issuer may name.

@@ -14,7 +14,7 @@ final class HostPresence {
     private(set) var endpoints: [Endpoint] = []
     private let eventLoop: any EventLoop
     private let tell: (TopicTable.Input) -> Void
-    private let greet: () -> Void
+    private let announceOnLAN: () -> Void
     private let looked: () -> Void
     private let operatingKeyIDs: () -> [[UInt8]]
     /// Of the keys by which this host may operate the domain, as it was said last.
@@ -27,19 +27,20 @@ final class HostPresence {
     private var topics = HostTopics()
     /// Hosts that it misses, as `KnownHost.missedKey` has them.
     private var missed: [UInt8] = []
-    private var topicWords = Allowance(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
+    private var topicWords = TokenBucket(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
     private var topicTimer: Scheduled<Void>?
 
     /// - Parameters:
-    ///   - greet: hosts nearby are to hear of the last announcement, too.
+    ///   - announceOnLAN: hosts nearby are to hear of the last announcement, too.
     ///   - looked: called after each look at the host's addresses.
     ///   - operatingKeyIDs: as `OperatingKeys` has them now.
     init(
         on eventLoop: any EventLoop, tell: @escaping (TopicTable.Input) -> Void,
-        greet: @escaping () -> Void, looked: @escaping () -> Void, operatingKeyIDs: @escaping () -> [[UInt8]]
+        announceOnLAN: @escaping () -> Void, looked: @escaping () -> Void,
+        operatingKeyIDs: @escaping () -> [[UInt8]]
     ) {
         self.operatingKeyIDs = operatingKeyIDs
-        self.greet = greet
+        self.announceOnLAN = announceOnLAN
         self.looked = looked
         self.eventLoop = eventLoop
         self.tell = tell
@@ -69,7 +70,7 @@ final class HostPresence {
         lookAtKeys()
         looked()
         timer = eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(Limits.addressLookSpan.nanoseconds))
+            in: .nanoseconds(Int64(Limits.addressCheckInterval.nanoseconds))
         ) { self.look(listening, advertised) }
     }
 
@@ -92,7 +93,7 @@ final class HostPresence {
         // By now all have heard of those.
         missed = []
         announce()
-        if !endpoints.isEmpty { greet() }
+        if !endpoints.isEmpty { announceOnLAN() }
     }
 
     /// Sidecars listen to other topics than before.
@@ -143,7 +144,7 @@ final class HostPresence {
 extension Limits {
     static let hostEndpointsMaximum = 3
     /// Between looks at the host's own addresses.
-    static let addressLookSpan = MonotonicTime.Span.seconds(3)
+    static let addressCheckInterval = MonotonicTime.Duration.seconds(3)
     /// Announcements besides those that only renew one: at once, and each second after those.
     static let topicWordsBurst = 16
     static let topicWordsPerSecond: UInt64 = 4

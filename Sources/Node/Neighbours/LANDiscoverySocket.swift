@@ -27,8 +27,8 @@ final class LANDiscoverySocket {
     /// 239.255.74.0 and ff12::6d65:7368, chosen by this project in ranges that anybody may use; the port is the usual
     /// one of nodes, by UDP.
     static let groups = [
-        Endpoint(IPAddress(v4: 0xEFFF_4A00), InvitationCode.Place.usualPort),
-        Endpoint(IPAddress(high: 0xFF12 << 48, low: 0x6D65_7368), InvitationCode.Place.usualPort),
+        Endpoint(IPAddress(v4: 0xEFFF_4A00), JoinToken.Address.usualPort),
+        Endpoint(IPAddress(high: 0xFF12 << 48, low: 0x6D65_7368), JoinToken.Address.usualPort),
     ]
 
     /// - Parameter heard: called with each datagram; anybody near may have sent it.
@@ -42,7 +42,8 @@ final class LANDiscoverySocket {
                 let channel = DatagramBootstrap(group: eventLoop)
                     .channelOption(
                         .recvAllocator,
-                        value: FixedSizeRecvByteBufferAllocator(capacity: Limits.greetingBytesMaximum + 1)
+                        value: FixedSizeRecvByteBufferAllocator(
+                            capacity: Limits.lanAnnouncementBytesMaximum + 1)
                     )
                     .channelInitializer { channel in
                         channel.eventLoop.makeCompletedFuture {
@@ -94,8 +95,8 @@ final class LANDiscoverySocket {
             Socket.set(.ipv6(Option.loop6), to: 0, on: socket)
         }
         // An IPv6 group of one link can't be bound to without naming the link.
-        let place = isIPv4 ? group : Endpoint(IPAddress(high: 0, low: 0), group.port)
-        let code = Socket.bind(socket, to: place)
+        let endpoint = isIPv4 ? group : Endpoint(IPAddress(high: 0, low: 0), group.port)
+        let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
             Glibc.close(socket)
             throw SystemError("multicast: bind(\(group))", code: code)

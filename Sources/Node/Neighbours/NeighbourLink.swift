@@ -35,7 +35,7 @@ final class NeighbourLink: ChannelInboundHandler {
     private var isClosing = false
     private(set) var wasEstablished = false
     private var hasHeardClock = false
-    private var tellsClockAt = MonotonicTime.current() + Limits.pingSpan
+    private var tellsClockAt = MonotonicTime.current() + Limits.pingDuration
     /// About managers, as the neighbour has told them.
     var statements: [[UInt8]] = []
 
@@ -64,8 +64,8 @@ final class NeighbourLink: ChannelInboundHandler {
     }
 
     /// Where the connection comes from, or leads.
-    var place: Endpoint? { context?.channel.remoteAddress.flatMap { Endpoint($0) } }
-    var address: IPAddress? { place?.address }
+    var endpoint: Endpoint? { context?.channel.remoteAddress.flatMap { Endpoint($0) } }
+    var address: IPAddress? { endpoint?.address }
 
     var localPlace: Endpoint? { context?.channel.localAddress.flatMap { Endpoint($0) } }
     var localAddress: IPAddress? { localPlace?.address }
@@ -111,7 +111,7 @@ final class NeighbourLink: ChannelInboundHandler {
         }
     }
 
-    /// What a neighbour doesn't read in time is told anew when it connects again.
+    /// What a neighbour doesn't read in time is told again when it connects again.
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard !context.channel.isWritable else { return }
         close("the other node doesn't read")
@@ -140,7 +140,7 @@ final class NeighbourLink: ChannelInboundHandler {
         self.context = nil
     }
 
-    /// A stranger is told nothing by the node that it has called.
+    /// An unauthenticated peer is told nothing by the node that it has called.
     private var othersReason: String {
         wasEstablished
             ? "closed by the other node"
@@ -163,15 +163,15 @@ final class NeighbourLink: ChannelInboundHandler {
     /// One timer; a deadline that has moved away is found out when it fires.
     private func setTimer() {
         guard timer == nil, let context, let deadline = session.nextDeadline else { return }
-        let span = deadline - MonotonicTime.current()
+        let duration = deadline - MonotonicTime.current()
         timer = context.eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(clamping: span.nanoseconds) + 1_000_000)
+            in: .nanoseconds(Int64(clamping: duration.nanoseconds) + 1_000_000)
         ) {
             self.timer = nil
             self.attempt { now throws(SessionError) in
                 // On an idle link it takes the place of the ping.
                 if self.session.isEstablished, self.tellsClockAt <= now.monotonic {
-                    self.tellsClockAt = now.monotonic + Limits.pingSpan
+                    self.tellsClockAt = now.monotonic + Limits.pingDuration
                     try self.session.send(.clock(now.wall), at: now)
                 }
                 try self.session.passTime(at: now)

@@ -44,11 +44,11 @@ extension Neighbours {
     // MARK: Trying ports
 
     /// Whether it is there, though no longer connected.
-    func seek(_ host: String, at places: [Endpoint]) {
-        guard let target = places.first?.socketAddress else {
+    func seek(_ host: String, at endpoints: [Endpoint]) {
+        guard let target = endpoints.first?.socketAddress else {
             return delegate.handleNeighbour(.hostIsSilent(host))
         }
-        tryPort(target) { isReached in if !isReached { self.seek(host, at: Array(places.dropFirst())) } }
+        tryPort(target) { isReached in if !isReached { self.seek(host, at: Array(endpoints.dropFirst())) } }
     }
 
     private func tryPort(_ target: SocketAddress, then done: @escaping (Bool) -> Void) {
@@ -75,7 +75,7 @@ extension Neighbours {
         let endpoint = Endpoint(address, port)
         guard let target = endpoint.socketAddress else { return }
         tryPort(target) { isReached in
-            let seenAt = self.links[neighbour]?.place
+            let seenAt = self.links[neighbour]?.endpoint
             self.send(.probed(port: port, isReached: isReached, seenAt: seenAt), to: neighbour)
         }
     }
@@ -127,7 +127,7 @@ extension Neighbours {
     func ask(_ order: HostOrder, _ completion: @escaping (HostReply?) -> Void) {
         questions += 1
         let number = questions
-        let question = IssuerQuestion(order, to: issuerSocket, on: eventLoop) { reply in
+        let question = IssuerQuery(order, to: issuerSocket, on: eventLoop) { reply in
             self.asked[number] = nil
             completion(reply)
         }

@@ -10,39 +10,40 @@ import Workloads
 
 extension Neighbours {
     /// Neighbours hear of this host by their connections, and who isn't one by this.
-    func greet() {
-        guard let greeting, let key = discoveryKey, let socket = greetingSocket() else { return }
-        socket.send(greeting.sealed(under: key, salt: HostCredential.random(LANAnnouncement.saltBytes)))
+    func announceOnLAN() {
+        guard let lanAnnouncement, let key = discoveryKey, let socket = openDiscoverySocket() else { return }
+        socket.send(
+            lanAnnouncement.sealed(under: key, salt: HostCredential.random(LANAnnouncement.saltBytes)))
     }
 
     /// Opened when it is first needed, and closed where the config no longer wants it.
-    func greetingSocket() -> LANDiscoverySocket? {
+    func openDiscoverySocket() -> LANDiscoverySocket? {
         guard configuration.discovers(by: .lan) else {
-            greeter?.close()
-            greeter = nil
+            discoverySocket?.close()
+            discoverySocket = nil
             return nil
         }
-        if greeter == nil {
+        if discoverySocket == nil {
             do throws(SystemError) {
-                greeter = try LANDiscoverySocket(on: eventLoop) { [unowned self] in heard($0) }
+                discoverySocket = try LANDiscoverySocket(on: eventLoop) { [unowned self] in heard($0) }
             } catch {
-                if "\(error)" != greetingProblem { logger.notice("LAN discovery is off: \(error)") }
-                greetingProblem = "\(error)"
+                if "\(error)" != discoveryProblem { logger.notice("LAN discovery is off: \(error)") }
+                discoveryProblem = "\(error)"
             }
         }
-        return greeter
+        return discoverySocket
     }
 
     private func heard(_ datagram: [UInt8]) {
-        guard greetings.take(at: MonotonicTime.current()), let key = discoveryKey,
-            let greeting = LANAnnouncement(opening: datagram, under: key)
+        guard lanAnnouncements.take(at: MonotonicTime.current()), let key = discoveryKey,
+            let lanAnnouncement = LANAnnouncement(opening: datagram, under: key)
         else { return }
-        delegate.handleNeighbour(.greeted(greeting))
+        delegate.handleNeighbour(.discovered(lanAnnouncement))
     }
 }
 
 extension Limits {
-    /// Greetings that are read at once, and each second after those: anybody near may send them.
-    static let greetingsBurst = 64
-    static let greetingsPerSecond: UInt64 = 16
+    /// LAN announcements that are read at once, and each second after those: anybody near may send them.
+    static let lanAnnouncementsBurst = 64
+    static let lanAnnouncementsPerSecond: UInt64 = 16
 }

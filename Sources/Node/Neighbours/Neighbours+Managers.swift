@@ -38,7 +38,7 @@ extension Neighbours {
     func learn(fromClosed link: NeighbourLink) {
         let offered = link.wasEstablished ? link.statements : link.session.offeredStatements
         guard !offered.isEmpty else { return }
-        learning.ofStrangers = (learning.ofStrangers + offered).suffix(Limits.managerStatementsMaximum)
+        learning.ofOutsiders = (learning.ofOutsiders + offered).suffix(Limits.managerStatementsMaximum)
         learnSoon()
     }
 
@@ -56,8 +56,8 @@ extension Neighbours {
         var known = Set(roster.statements.map(\.encoded))
         var room = Limits.nodeFrameBytesMaximum / 2
         // In another order each time, so that one neighbour's junk doesn't keep another one's statements out.
-        let lists = (links.values.map(\.statements) + [learning.ofStrangers]).shuffled()
-        learning.ofStrangers = []
+        let lists = (links.values.map(\.statements) + [learning.ofOutsiders]).shuffled()
+        learning.ofOutsiders = []
         let offered = Array(
             lists.joined().filter { known.insert($0).inserted }.prefix(Limits.managerStatementsMaximum).prefix
             {
@@ -76,7 +76,7 @@ extension Neighbours {
     /// A node that has just started hasn't had the time to hear a manager.
     private func takeovers(among offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
-        let silence = TestSpans.takeoverSilence / 2
+        let silence = TestDurations.takeoverSilence / 2
         guard now.monotonic - learning.since >= min(silence, .seconds(30)) else { return [] }
         let statements = offered.compactMap { try? ManagerStatement(canonical: $0) }
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
@@ -87,15 +87,15 @@ extension Neighbours {
         return statements.filter { $0.kind == .takeover && rule.accepts($0, in: roster) }.map(\.id)
     }
 
-    /// Judges takeovers anew from time to time. Certificates that live for less than a node's own are renewed from here, too.
+    /// Judges takeovers again from time to time. Certificates that live for less than a node's own are renewed from here, too.
     func review(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
-        let life = CertificateLife(of: issuer)
-        let step = life.begin.span(until: life.end) / 20
-        let span = max(min(step, TestSpans.takeoverSilence / 20), .milliseconds(250))
+        let life = CertificateLifetime(of: issuer)
+        let step = life.begin.duration(until: life.end) / 20
+        let duration = max(min(step, TestDurations.takeoverSilence / 20), .milliseconds(250))
         learning.timer?.cancel()
         learning.timer = eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(clamping: span.nanoseconds))
+            in: .nanoseconds(Int64(clamping: duration.nanoseconds))
         ) {
             if step < Limits.leafLifetime { self.renewCertificates() }
             self.learnSoon()
@@ -109,6 +109,6 @@ struct ManagerLearning {
     var isDue = false
     var isAsking = false
     /// From connections that have ended, and handshakes that have failed.
-    var ofStrangers: [[UInt8]] = []
+    var ofOutsiders: [[UInt8]] = []
     var timer: Scheduled<Void>?
 }

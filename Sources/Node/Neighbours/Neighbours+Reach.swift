@@ -73,16 +73,16 @@ extension Neighbours {
     }
 
     /// Where a neighbour is that this host has connected to, or that has come from where it says that it is called.
-    func place(of neighbour: TopicTable.Neighbour) -> Endpoint? {
+    func endpoint(of neighbour: TopicTable.Neighbour) -> Endpoint? {
         guard let link = links[neighbour] else { return nil }
-        if link.seed != nil { return link.place }
+        if link.seed != nil { return link.endpoint }
         let host = delegate.hosts.first { $0.name == link.hostName }
         return host?.endpoints.first { $0.address == link.address }
     }
 
     // MARK: Being relayed
 
-    /// Leaves with a neighbour by which first flights are for sidecars of this host.
+    /// Tells a relay how to recognize handshakes for this host's sidecars.
     func askToRelay(_ link: NeighbourLink) { tellRelay(link, calls.relayed, isAll: true) }
 
     /// A sidecar answers under a new key.
@@ -98,7 +98,8 @@ extension Neighbours {
         var (rest, isFirst) = (callees[...], isAll)
         repeat {
             link.send(.reach(.relayMe(Array(rest.prefix(Limits.relayedCalleesInMessage)), isAll: isFirst)))
-            (rest, isFirst) = (rest.dropFirst(Limits.relayedCalleesInMessage), false)
+            rest = rest.dropFirst(Limits.relayedCalleesInMessage)
+            isFirst = false
         } while !rest.isEmpty
     }
 
@@ -110,20 +111,21 @@ extension Neighbours {
 
     /// A call for another neighbour's callee waits at this one's.
     func fetch(_ number: CallNumber, for callee: InstanceID, from neighbour: TopicTable.Neighbour) {
-        guard let place = place(of: neighbour), let domain, let discoveryKey else { return }
-        relays.fetch(callee, at: place, by: number.flight(of: domain, discoveryKey))
+        guard let endpoint = endpoint(of: neighbour), let domain, let discoveryKey else { return }
+        relays.fetch(callee, at: endpoint, by: number.flight(of: domain, discoveryKey))
     }
 
     /// Relays are two, so that one may end. Public ones first: those of the own network are of no use to others.
     func chooseRelays() {
-        var places: [Endpoint] = []
-        let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { place(of: $0) }
-        for place in willing.filter({ !$0.address.pointsInward }) + willing where !places.contains(place) {
-            places.append(place)
+        var endpoints: [Endpoint] = []
+        let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { endpoint(of: $0) }
+        for endpoint in willing.filter({ !$0.address.pointsInward }) + willing
+        where !endpoints.contains(endpoint) {
+            endpoints.append(endpoint)
         }
         let isCalled = reach.isReachable == true && unlinkedHosts.isEmpty
-        reach.relays = isCalled ? [] : Array(places.prefix(Limits.relaysMaximum))
-        reach.detours = Array(places.prefix(Limits.detoursMaximum))
+        reach.relays = isCalled ? [] : Array(endpoints.prefix(Limits.relaysMaximum))
+        reach.detours = Array(endpoints.prefix(Limits.detoursMaximum))
         delegate.handleNeighbour(
             .relays(reach.relays, detours: reach.detours, isOpen: reach.isReachable == true))
     }

@@ -8,7 +8,7 @@
 //   A changed configuration is taken over live: listening sockets and connections to seeds that it no longer
 //   names are closed, new ones opened. Who connected to a socket that is closed stays connected.
 //
-//   Strangers may connect, too. A thread of each listener's own (`PeerAcceptor`) looks at their first flight, and
+//   Unauthenticated peers may connect, too. A thread of each listener's own (`PeerAcceptor`) looks at their first flight, and
 //   only who knows the domain, or an open invitation, comes to the event loop.
 //
 //   Two nodes that are seeds of each other have two connections. Each tells everything once; what comes
@@ -55,29 +55,30 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private var listeners: [String: NodeListener] = [:]
     /// Why others can't connect, by the endpoint as it is configured.
     private var listenProblems: [String: String] = [:]
-    private let guests: Guests
+    private let guests: JoinServer
     private(set) var presence: HostPresence!
-    private(set) var calls: CallDesk!
-    private(set) var relays: RelayDesk!
+    private(set) var calls: CallDispatcher!
+    private(set) var relays: RelayServer!
     var reach = HostReach()
     let issuerSocket: String
     let tableNodesFile: String
     /// Questions to the issuer that are open.
-    var asked: [Int: IssuerQuestion] = [:]
+    var asked: [Int: IssuerQuery] = [:]
     var questions = 0
     var learning = ManagerLearning()
     /// What this host says on the local network.
-    var greeter: LANDiscoverySocket?
-    var greeting: LANAnnouncement?
-    var greetingProblem = ""
-    var greetings = Allowance(burst: Limits.greetingsBurst, perSecond: Limits.greetingsPerSecond)
+    var discoverySocket: LANDiscoverySocket?
+    var lanAnnouncement: LANAnnouncement?
+    var discoveryProblem = ""
+    var lanAnnouncements = TokenBucket(
+        burst: Limits.lanAnnouncementsBurst, perSecond: Limits.lanAnnouncementsPerSecond)
     var neighbourhood = Neighbourhood(chance: .random(in: .min ... .max))
     /// Nil where the config doesn't want it.
     var internet: InternetSearch?
     private var timer: Scheduled<Void>?
     private var handshakes: HandshakeSlots<TopicTable.Neighbour> = {
         var capacity = HandshakeCapacity()
-        capacity.greeted = Limits.neighbourHandshakesMaximum
+        capacity.handshaking = Limits.neighbourHandshakesMaximum
         return HandshakeSlots(capacity: capacity)
     }()
     private var refusals = RefusalLog()
@@ -95,19 +96,19 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         self.delegate = delegate
         issuerSocket = paths.issuerSocket
         tableNodesFile = paths.tableNodesFile
-        guests = Guests(paths, logger: logger, on: eventLoop)
+        guests = JoinServer(paths, logger: logger, on: eventLoop)
         presence = HostPresence(
             on: eventLoop,
             tell: { [unowned self] input in
                 self.delegate.handleNeighbour(input)
                 switch input {
                 case .announceHost(let bytes, let chain):
-                    greeting = LANAnnouncement(announcement: bytes, chain: chain)
+                    lanAnnouncement = LANAnnouncement(announcement: bytes, chain: chain)
                 case .reachable: internet?.hasten()
                 default: break
                 }
             },
-            greet: { [unowned self] in greet() },
+            announceOnLAN: { [unowned self] in announceOnLAN() },
             looked: { [unowned self] in
                 let addresses = Set(HostAddresses.all(isDual: true))
                 know(self.delegate.hosts)
@@ -119,8 +120,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 let issuer = credential.current?.chain.first?.signingKey.keyID
                 return OperatingKeys(paths: paths).keyIDs(on: issuer, at: Now.current().wall)
             })
-        calls = CallDesk(on: eventLoop) { [unowned self] in changeKeys() }
-        relays = RelayDesk(
+        calls = CallDispatcher(on: eventLoop) { [unowned self] in changeKeys() }
+        relays = RelayServer(
             logger: logger, on: eventLoop, changed: { [unowned self] in changeKeys() },
             tell: { [unowned self] in send(.reach($0), to: $1) })
         relays.use(configuration.relaying)
@@ -163,7 +164,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private func meet() {
         for endpoint in configuration.listen { listen(endpoint) }
         lookAround()
-        _ = greetingSocket()
+        _ = openDiscoverySocket()
         perform(neighbourhood.follow(configuration, at: MonotonicTime.current()))
         searchInternet()
     }
@@ -180,7 +181,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             case .drop(let seed):
                 for link in links.values where link.seed == seed { link.close(Self.unwanted) }
             case .part(let neighbour, let reason): links[neighbour]?.close(reason)
-            case .greet: greet()
+            case .announceOnLAN: announceOnLAN()
             case .tell(let seed, let problem):
                 // Anybody may have left one on the internet.
                 let isFound =
@@ -191,9 +192,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         internet?.note(isMissing: neighbourhood.isMissingHosts)
         timer?.cancel()
         timer = neighbourhood.nextDeadline.map { deadline in
-            let span = deadline - MonotonicTime.current()
+            let duration = deadline - MonotonicTime.current()
             return eventLoop.assumeIsolated().scheduleTask(
-                in: .nanoseconds(Int64(clamping: span.nanoseconds))
+                in: .nanoseconds(Int64(clamping: duration.nanoseconds))
             ) { [unowned self] in perform(neighbourhood.passTime(to: MonotonicTime.current())) }
         }
     }
@@ -212,7 +213,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         links[neighbour]?.send(message)
     }
 
-    /// The trust bundle or this host's issuer is another. After a rotation everybody proves themselves anew, and tells
+    /// The trust bundle or this host's issuer is another. After a rotation everybody proves themselves again, and tells
     /// everything again.
     func follow(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
@@ -316,8 +317,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Guests
 
     /// Lets a host in that knows the secret, as the issuer decides.
-    func expect(_ secret: InvitationSecret, for span: MonotonicTime.Span) throws(FileError) {
-        try guests.expect(secret, for: span, at: Now.current())
+    func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(FileError) {
+        try guests.expect(secret, for: duration, at: Now.current())
         changeKeys()
     }
 
@@ -450,6 +451,7 @@ private struct RefusalLog {
             return
         }
         logger.notice("\(text())\(more > 0 ? ", as \(more) were before it" : "")")
-        (last, more) = (now, 0)
+        last = now
+        more = 0
     }
 }

@@ -70,7 +70,8 @@ enum NodeConfigurationFile {
             errno = code
             return nil
         }
-        let (written, said) = (drain(output[0]), drain(error[0]))
+        let written = drain(output[0])
+        let said = drain(error[0])
         return Child(status: ChildProcess.wait(for: processID), output: written, error: said)
     }
 

@@ -68,7 +68,7 @@ final class NodeListener {
     }
 }
 
-/// Says why strangers were refused, without letting them fill the log.
+/// Says why unauthenticated peers were refused, without letting them fill the log.
 ///
 /// `@unchecked Sendable`: what changes is used with the lock held.
 private final class RefusalGate: @unchecked Sendable {
@@ -86,7 +86,10 @@ private final class RefusalGate: @unchecked Sendable {
                 unsaid &+= 1
                 return nil
             }
-            defer { (last, unsaid) = (now, 0) }
+            defer {
+                last = now
+                unsaid = 0
+            }
             return unsaid
         }
         guard let before else { return nil }

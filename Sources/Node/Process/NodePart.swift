@@ -25,7 +25,8 @@ enum NodePart {
         start.descriptors += apart.enumerated().map { .copy($1, to: firstDescriptor + Int32($0)) }
         start.descriptors += apart.map { .close($0) }
         // The node has blocked some, SIGTERM among them, which may end the part.
-        (start.program, start.unblocksSignals) = ("/proc/self/exe", true)
+        start.program = "/proc/self/exe"
+        start.unblocksSignals = true
         guard let processID = start.spawn() else { throw SystemError("start mesh-node \(name)", code: errno) }
         return processID
     }

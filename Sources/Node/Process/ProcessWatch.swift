@@ -90,7 +90,7 @@ final class ProcessWatch: Sendable {
         }
     }
 
-    /// Reports events, on this thread, for ever.
+    /// Reports events, on this thread, indefinitely.
     func run(_ report: (Event) -> Void) -> Never {
         var tokens = [UInt64](repeating: 0, count: 64)
         while true {

@@ -81,7 +81,10 @@ private struct SplicerLoop {
         var hasEnded = false
         var isOver = false
 
-        init(from: Int32, to: Int32) { (self.from, self.to) = (from, to) }
+        init(from: Int32, to: Int32) {
+            self.from = from
+            self.to = to
+        }
     }
 
     private final class Pair {
@@ -122,7 +125,10 @@ private struct SplicerLoop {
     private static let pieceBytes = 48 << 10
     private static let gatheringMicroseconds: UInt32 = 2_000
 
-    init(_ epoll: Int32, wake: Int32) { (self.epoll, self.wake) = (epoll, wake) }
+    init(_ epoll: Int32, wake: Int32) {
+        self.epoll = epoll
+        self.wake = wake
+    }
 
     var count: Int { pairs.count / 2 }
 

@@ -1,8 +1,8 @@
-// This host's search for the others of its domain in BitTorrent's hash table, and its own announcement there.
+// This host's search for the others of its domain in the DHT, and its own announcement there.
 //
 // Theory of operation
 //
-//   SearchPlan ── when ──▶ order ──▶ mesh-node rendezvous ──▶ report ──▶ FoundPlaces ── a few at once ──▶ Neighbourhood
+//   SearchPlan ── when ──▶ order ──▶ mesh-node rendezvous ──▶ report ──▶ FoundEndpoints ── a few at once ──▶ Neighbourhood
 //
 //   The names of `bootstrap` are looked up by the node, which may ask the resolver, before each search as long as no node
 //   of the table is known; those that have answered are kept on the disk. What is found is taken only while a host is
@@ -30,7 +30,7 @@ final class InternetSearch {
         var port: UInt16?
     }
 
-    private(set) var places = FoundPlaces()
+    private(set) var endpoints = FoundEndpoints()
     private(set) var status = InternetSearchStatus()
     private let eventLoop: any EventLoop
     private let logger: Logger
@@ -44,8 +44,8 @@ final class InternetSearch {
     /// Of the search that is under way.
     private var open: [DHTKey: Bool] = [:]
     private var outcome = DHTNode.Outcome()
-    /// Nodes of the table by which a process that is started anew begins.
-    private var known: [Place]
+    /// Nodes of the table by which a process that is started again begins.
+    private var known: [DHTEndpoint]
     private let file: TableNodesFile
     private var met: Set<String> = []
     private var timer: Scheduled<Void>?
@@ -94,11 +94,11 @@ final class InternetSearch {
         schedule()
     }
 
-    func hasFound(_ address: String) -> Bool { places.wanted.contains(address) }
+    func hasFound(_ address: String) -> Bool { endpoints.wanted.contains(address) }
 
     func met(_ address: String) {
         guard hasFound(address) else { return }
-        places.met(address)
+        endpoints.met(address)
         met.insert(address)
         status.met = UInt64(met.count)
         logger.info("\(address), found on the internet, is a host of this domain")
@@ -106,7 +106,7 @@ final class InternetSearch {
 
     func parted(_ address: String) {
         guard hasFound(address) else { return }
-        places.parted(address, at: MonotonicTime.current())
+        endpoints.parted(address, at: MonotonicTime.current())
         met.remove(address)
         status.met = UInt64(met.count)
         changed()
@@ -117,19 +117,21 @@ final class InternetSearch {
 
     private func schedule() {
         timer?.cancel()
-        guard let next = MonotonicTime?.earlier(plan.next, places.nextDeadline) else { return }
-        let span = next - MonotonicTime.current()
-        timer = eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(clamping: span.nanoseconds))) {
+        guard let next = MonotonicTime?.earlier(plan.next, endpoints.nextDeadline) else { return }
+        let duration = next - MonotonicTime.current()
+        timer = eventLoop.assumeIsolated().scheduleTask(
+            in: .nanoseconds(Int64(clamping: duration.nanoseconds))
+        ) {
             self.passTime()
         }
     }
 
     private func passTime() {
         let now = MonotonicTime.current()
-        let before = places.wanted
-        places.passTime(to: now)
-        status.found = UInt64(places.count)
-        if places.wanted != before { changed() }
+        let before = endpoints.wanted
+        endpoints.passTime(to: now)
+        status.found = UInt64(endpoints.count)
+        if endpoints.wanted != before { changed() }
         if let next = plan.next, next <= now {
             plan.begin()
             search()
@@ -149,12 +151,12 @@ final class InternetSearch {
                 if found.isEmpty {
                     self.fail("none of these names has an address: \(names.joined(separator: ", "))")
                 } else {
-                    self.ask(found.compactMap { Place($0) })
+                    self.ask(found.compactMap { DHTEndpoint($0) })
                 }
             }
     }
 
-    private func ask(_ entries: [Place]) {
+    private func ask(_ entries: [DHTEndpoint]) {
         guard !isStopped else { return }
         guard let facts = facts() else { return fail("this host has no certificate") }
         if process == nil {
@@ -183,7 +185,7 @@ final class InternetSearch {
         switch report {
         case .found(let found, let key):
             guard isMissing, open[key] != nil else { return }
-            places.name(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
+            endpoints.name(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
             schedule()
         case .ended(let key, let part):
             guard open.removeValue(forKey: key) != nil else { return }
@@ -191,9 +193,9 @@ final class InternetSearch {
             outcome.answered = max(outcome.answered, part.answered)
             outcome.kept += part.kept
             if open.isEmpty { end() }
-        case .knows(let places, _):
-            known = places
-            file.keep(places, of: bootstrap)
+        case .knows(let endpoints, _):
+            known = endpoints
+            file.keep(endpoints, of: bootstrap)
         }
     }
 
@@ -256,7 +258,7 @@ extension Neighbours {
             },
             changed: { [unowned self] in
                 guard let internet else { return }
-                perform(neighbourhood.find(internet.places.wanted, at: MonotonicTime.current()))
+                perform(neighbourhood.find(internet.endpoints.wanted, at: MonotonicTime.current()))
             })
         internet?.note(isMissing: neighbourhood.isMissingHosts)
     }

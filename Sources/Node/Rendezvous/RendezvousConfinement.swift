@@ -1,4 +1,4 @@
-// What the process for BitTorrent's hash table may do once it hears from strangers: it can neither open a file or socket, nor
+// What the process for the DHT may do once it hears from outsiders: it can neither open a file or socket, nor
 // start a thread or program.
 
 import CLinuxShims

@@ -36,8 +36,8 @@ struct RendezvousLoop {
 
     /// - Returns: false after a signal.
     private mutating func wait(_ waited: inout [Poll.Source]) -> Bool {
-        let span = worker.nextDeadline.map { ($0 - MonotonicTime.current()).milliseconds + 1 }
-        let outcome = Poll.wait(for: &waited, milliseconds: span.map { Int(clamping: $0) } ?? -1)
+        let duration = worker.nextDeadline.map { ($0 - MonotonicTime.current()).milliseconds + 1 }
+        let outcome = Poll.wait(for: &waited, milliseconds: duration.map { Int(clamping: $0) } ?? -1)
         return outcome == .ready || outcome == .timedOut
     }
 
@@ -60,18 +60,18 @@ struct RendezvousLoop {
     private mutating func receive(from socket: Int32, using numbers: inout some RandomNumberGenerator) {
         let limit = RendezvousLimits.datagramBytesMaximum + 1
         guard let (count, sender) = Socket.receiveDatagram(from: socket, into: &buffer, atMost: limit),
-            count > 0, let sender, let place = Place(sender)
+            count > 0, let sender, let endpoint = DHTEndpoint(sender)
         else { return }
         let datagram = Array(buffer[..<count])
-        perform(worker.receive(datagram, from: place, at: MonotonicTime.current(), using: &numbers))
+        perform(worker.receive(datagram, from: endpoint, at: MonotonicTime.current(), using: &numbers))
     }
 
     private func perform(_ effects: [RendezvousWorker.Effect]) {
         for effect in effects {
             switch effect {
-            case .send(let datagram, let place):
-                guard let socket = sockets.first(where: { $0.isIPv4 == place.isIPv4 }) else { continue }
-                Socket.sendDatagram(datagram, by: socket.descriptor, to: place.endpoint)
+            case .send(let datagram, let endpoint):
+                guard let socket = sockets.first(where: { $0.isIPv4 == endpoint.isIPv4 }) else { continue }
+                Socket.sendDatagram(datagram, by: socket.descriptor, to: endpoint.endpoint)
             case .report(let report): tell(report.encoded())
             }
         }
@@ -83,7 +83,7 @@ struct RendezvousLoop {
     }
 }
 
-extension Place {
+extension DHTEndpoint {
     init?(_ endpoint: Endpoint) {
         self.init(
             compact: endpoint.address.bytes + [

@@ -59,9 +59,9 @@ final class RendezvousProcess {
     // MARK: The start
 
     /// On any port: nobody outside needs to know it. Nil where the kernel lacks the family.
-    private static func open(_ place: Endpoint) -> Int32? {
-        Socket.bound(to: place, .datagrams, isBlocking: true) {
-            if place.address.isV6 { Socket.set(.ipv6Only, on: $0) }
+    private static func open(_ endpoint: Endpoint) -> Int32? {
+        Socket.bound(to: endpoint, .datagrams, isBlocking: true) {
+            if endpoint.address.isV6 { Socket.set(.ipv6Only, on: $0) }
         }
     }
 

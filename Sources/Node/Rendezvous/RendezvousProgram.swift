@@ -1,4 +1,4 @@
-// `mesh-node rendezvous`: the only process of mesh that talks to strangers' nodes of BitTorrent's hash table. It holds no key
+// `mesh-node rendezvous`: the only process of mesh that talks to outsiders' nodes of the DHT. It holds no key
 // and knows no name: what it looks for are 20 bytes, and what it finds are addresses.
 
 import Glibc
@@ -12,7 +12,7 @@ enum RendezvousProgram {
     /// UDP sockets, one for each family of addresses.
     static func run() -> Int32 {
         guard kind(of: RendezvousProcess.channel) == [AF_UNIX, Int32(SOCK_STREAM.rawValue)] else {
-            NodeProgram.complain("this process is started by mesh-node, not by hand")
+            NodeProgram.printError("this process is started by mesh-node, not by hand")
             return NodeProgram.failure
         }
         var sockets: [(descriptor: Int32, isIPv4: Bool)] = []
@@ -22,14 +22,14 @@ enum RendezvousProgram {
             if kind[0] == AF_INET || kind[0] == AF_INET6 { sockets.append((descriptor, kind[0] == AF_INET)) }
         }
         do { try NodePart.keepOnly(3) } catch {
-            NodeProgram.complain("\(error)")
+            NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
         // Before the list holds: the runtime loads what it needs when it is first used.
         var numbers = SystemRandomNumberGenerator()
         var loop = RendezvousLoop(sockets, using: &numbers)
         for failure in Confinement.enterAsRendezvous() {
-            NodeProgram.complain("rendezvous is less confined than it should be: can't \(failure)")
+            NodeProgram.printError("rendezvous is less confined than it should be: can't \(failure)")
         }
         close(STDERR_FILENO)
         loop.run(using: &numbers)

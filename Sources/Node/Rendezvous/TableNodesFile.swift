@@ -14,13 +14,13 @@ struct TableNodesFile {
     let logger: Logger
 
     /// - Parameter bootstrap: the names by which they were found; by others there may be another table.
-    func read(of bootstrap: [String]) -> [Place] {
+    func read(of bootstrap: [String]) -> [DHTEndpoint] {
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),
                 let (schema, fields) = try? CBORFields.message(bytes), schema == Self.schema,
                 fields[0] == .texts(bootstrap)
             else { return [] }
-            return [Place](fields[1], atMost: RendezvousLimits.entriesMaximum) ?? []
+            return [DHTEndpoint](fields[1], atMost: RendezvousLimits.entriesMaximum) ?? []
         } catch {
             logger.notice("\(error); hosts are looked for by the usual nodes")
             return []
@@ -28,9 +28,9 @@ struct TableNodesFile {
     }
 
     /// Its loss costs the next search a moment.
-    func keep(_ places: [Place], of bootstrap: [String]) {
+    func keep(_ endpoints: [DHTEndpoint], of bootstrap: [String]) {
         let bytes = CBOR.array([
-            .unsigned(Self.schema), .texts(bootstrap), places.item,
+            .unsigned(Self.schema), .texts(bootstrap), endpoints.item,
         ]).encoded()
         do throws(FileError) {
             try Directory.makePrivate(Directory.parent(of: path))

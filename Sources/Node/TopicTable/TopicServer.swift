@@ -19,7 +19,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case launcher(InstanceID)
     }
 
-    private let folder: RuntimeFolder
+    private let directory: RuntimeDirectory
     private let sockets: NodeSockets
     private let watch: ProcessWatch
     private let eventLoop: any EventLoop
@@ -30,8 +30,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var watched: [ProcessWatch.Token: Watched] = [:]
     /// Clients that registered and whose process is watched.
     private var watchedClients: Set<TopicTable.Client> = []
-    private var folders: InstanceFolders
-    private var memory: MemoryFile
+    private var directories: InstanceDirectories
+    private var memory: TombstoneFile
     private var neighbours: Neighbours?
     private var configurationProblem = ""
     private var askingForReload: [TopicTable.Client] = []
@@ -40,31 +40,31 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private(set) var bundle: TrustBundle?
     private var isRestoringPolicy = false
     private var policyRetry: Scheduled<Void>?
-    private lazy var notice = PolicyNotice(path: folder.paths.issuerSocket, eventLoop: eventLoop)
+    private lazy var notice = PolicyNotice(path: directory.paths.issuerSocket, eventLoop: eventLoop)
     private var deadline: (time: MonotonicTime, timer: Scheduled<Void>)?
     private var idleTimer: Scheduled<Void>?
 
     private init(
-        _ folder: RuntimeFolder, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
+        _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
         eventLoop: any EventLoop
     ) {
-        self.folder = folder
+        self.directory = directory
         self.sockets = sockets
         self.watch = watch
         self.logger = logger
         self.eventLoop = eventLoop
-        folders = InstanceFolders(paths: folder.paths)
-        memory = MemoryFile(paths: folder.paths)
+        directories = InstanceDirectories(paths: directory.paths)
+        memory = TombstoneFile(paths: directory.paths)
     }
 
     /// Serves from now on. A socket that can't be served ends the process.
     static func start(
-        _ folder: RuntimeFolder, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
+        _ directory: RuntimeDirectory, _ sockets: NodeSockets, watch: ProcessWatch, logger: Logger,
         issuerLog: Int32, on eventLoop: any EventLoop
     ) -> NIOLoopBound<TopicServer> {
         let started = eventLoop.submit {
             let server = TopicServer(
-                folder, sockets, watch: watch, logger: logger, eventLoop: eventLoop)
+                directory, sockets, watch: watch, logger: logger, eventLoop: eventLoop)
             server.serve()
             IssuerLog.read(issuerLog, into: logger, on: eventLoop)
             return NIOLoopBound(server, eventLoop: eventLoop)
@@ -79,7 +79,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         let socket = ServerSocket(
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
-        handle(.savedZone(ZoneFile.read(folder.paths, logger)))
+        handle(.savedZone(ZoneFile.read(directory.paths, logger)))
         let logger = logger
         // The channel's own descriptor: ours stays, to be asked at the end whether anyone waits.
         socket.serve(fcntl(sockets.topics, F_DUPFD_CLOEXEC, 0)).whenFailure { error in
@@ -109,9 +109,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         if let neighbours { return neighbours.change(to: configuration) }
         guard !configuration.listen.isEmpty || !configuration.otherSeeds.isEmpty else { return }
         let neighbours = Neighbours(
-            configuration, folder.paths, logger: logger, on: eventLoop, delegate: self)
+            configuration, directory.paths, logger: logger, on: eventLoop, delegate: self)
         self.neighbours = neighbours
-        do throws(FileError) { try neighbours.calls.open(folder) } catch { logger.error("\(error)") }
+        do throws(FileError) { try neighbours.calls.open(directory) } catch { logger.error("\(error)") }
         neighbours.start()
     }
 
@@ -209,7 +209,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             neighbours?.calls.ended(process)
             handle(.processEnded(client))
         case .launcher(let instance)?:
-            if let folder = folders.launcherEnded(instance) { remove(folder) }
+            if let directory = directories.launcherEnded(instance) { remove(directory) }
             considerIdleness()
         case nil: break
         }
@@ -238,27 +238,27 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .instanceCame(let instance, let path, let launcher):
             instanceCame(instance, path, launcher: launcher)
         case .instanceLeft(let instance, _):
-            if let folder = folders.left(instance) { remove(folder) }
+            if let directory = directories.left(instance) { remove(directory) }
         case .tell(let neighbour, let message): neighbours?.send(message, to: neighbour)
         case .replace(let neighbour, let reason): neighbours?.replace(neighbour, because: reason)
         case .reload(let client):
             askingForReload.append(client)
             // To the first thread, which may wait for the compiler.
             kill(getpid(), SIGHUP)
-        case .invite(let client, let secret, let span):
+        case .invite(let client, let secret, let duration):
             guard let neighbours, neighbours.isListening else {
                 let why = "this node listens nowhere, so that no host could come; see mesh node status"
                 return perform(.send(client, .refused(why)))
             }
-            do throws(FileError) { try neighbours.expect(secret, for: span) } catch {
+            do throws(FileError) { try neighbours.expect(secret, for: duration) } catch {
                 return perform(.send(client, .refused("\(error)")))
             }
             perform(.send(client, .status(table.status)))
         case .listen(let topics): neighbours?.presence.listen(to: topics)
-        case .seek(let host, let places): neighbours?.seek(host, at: places)
+        case .seek(let host, let endpoints): neighbours?.seek(host, at: endpoints)
         case .miss(let hosts): neighbours?.presence.miss(hosts)
         case .persistHosts(let bytes): persist(hosts: bytes)
-        case .persistZone(let zone): ZoneFile.keep(zone, folder.paths, logger)
+        case .persistZone(let zone): ZoneFile.keep(zone, directory.paths, logger)
         case .probe(let neighbour, let port): neighbours?.probe(neighbour, port: port)
         case .wasProbed(let neighbour, let isReached, let seenAt):
             neighbours?.wasProbed(by: neighbour, isReached: isReached, seenAt: seenAt)
@@ -275,8 +275,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             neighbours?.relays.take(callees, isAll: isAll, of: neighbour)
         case .isRelay(let neighbour, let isWilling): neighbours?.isRelay(neighbour, isWilling)
         case .fetch(let client, let number, let neighbour):
-            guard let place = neighbours?.place(of: neighbour) else { return }
-            perform(.send(client, .reach(.fetch(number, at: [place]))))
+            guard let endpoint = neighbours?.endpoint(of: neighbour) else { return }
+            perform(.send(client, .reach(.fetch(number, at: [endpoint]))))
         case .passOn(let number, let callee, let neighbour):
             neighbours?.fetch(number, for: callee, from: neighbour)
         case .stop: stop("`mesh node stop`")
@@ -292,9 +292,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
         guard deadline?.time != next else { return }
         deadline?.timer.cancel()
-        let span = next - MonotonicTime.current()
+        let duration = next - MonotonicTime.current()
         let timer = eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(clamping: span.nanoseconds))
+            in: .nanoseconds(Int64(clamping: duration.nanoseconds))
         ) {
             self.deadline = nil
             self.handle(.deadline)
@@ -306,12 +306,13 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     /// Reads the trust bundle when there first is one, and when it has changed.
     private func refreshTrust() {
-        let stamp = DomainFiles.stamp(folder.paths)
+        let stamp = DomainFiles.stamp(directory.paths)
         guard stamp != trustStamp || !table.hasTrust else { return }
         do {
-            guard let published = try DomainFiles.published(in: folder.paths) else { return }
+            guard let published = try DomainFiles.published(in: directory.paths) else { return }
             let former = bundle
-            (trustStamp, bundle) = (stamp, published.bundle)
+            trustStamp = stamp
+            bundle = published.bundle
             handle(.trust(published.bundle, published.discoveryKey))
             if let former {
                 tellTrust(to: watchedClients)
@@ -336,11 +337,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         do {
             guard let bytes = try memory.read() else { return }
             let (memories, isWhole) = try SavedMemory.list(bytes)
-            if !isWhole { logger.notice("the end of \(folder.paths.nodeMemoryFile) can't be read") }
+            if !isWhole { logger.notice("the end of \(directory.paths.nodeMemoryFile) can't be read") }
             handle(.saved(memories))
         } catch {
             // Its loss revives at most what a time to live will end.
-            logger.error("\(folder.paths.nodeMemoryFile) is left out: \(error)")
+            logger.error("\(directory.paths.nodeMemoryFile) is left out: \(error)")
         }
     }
 
@@ -348,8 +349,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         isRestoringPolicy = true
         defer { isRestoringPolicy = false }
         do {
-            for bytes in try PolicyFiles.read(folder.paths) { handle(.savedPolicy(bytes)) }
-            for bytes in try PolicyFiles.readReplaced(folder.paths) { table.recall(replacedPolicy: bytes) }
+            for bytes in try PolicyFiles.read(directory.paths) { handle(.savedPolicy(bytes)) }
+            for bytes in try PolicyFiles.readReplaced(directory.paths) { table.recall(replacedPolicy: bytes) }
         } catch {
             // Sidecars whose certificates name it let nothing pass; a neighbour may tell of it again.
             logger.error("\(error)")
@@ -357,7 +358,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     private func restoreHosts() {
-        let path = folder.paths.knownHostsFile
+        let path = directory.paths.knownHostsFile
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) else {
                 return
@@ -369,7 +370,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     /// Its loss is made good by the next connection.
     private func persist(hosts bytes: [UInt8]) {
-        let path = folder.paths.knownHostsFile
+        let path = directory.paths.knownHostsFile
         do throws(FileError) {
             try Directory.makePrivate(Directory.parent(of: path))
             try FileBytes.replace(path, with: bytes, isDurable: false)
@@ -384,9 +385,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         policyRetry?.cancel()
         policyRetry = nil
         do {
-            try PolicyFiles.keep(table.signedPolicies.map(\.encoded), folder.paths)
+            try PolicyFiles.keep(table.signedPolicies.map(\.encoded), directory.paths)
             notice.send()
-            try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), folder.paths)
+            try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
             // The issuer and the runner know revocations from these files alone.
             if !isRetry { logger.error("the policy isn't saved yet: \(error)") }
@@ -416,11 +417,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 watched[token] = .launcher(instance)
                 isWatched = true
             } else if problem != .hasEnded {
-                // Perhaps it lives. Its folder is its own to remove, or a later launch's.
+                // Perhaps it lives. Its directory is its own to remove, or a later launch's.
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
-        if !folders.came(instance, path, launcherLives: isWatched) {
+        if !directories.came(instance, path, launcherLives: isWatched) {
             logger.notice("\(path) isn't the directory of instance \(instance); it won't be removed")
         }
     }
@@ -439,7 +440,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     /// Ends the process once nobody has needed it for a while.
     private func considerIdleness() {
         let isIdle =
-            table.isIdle && connections.isEmpty && !folders.isWaiting && neighbours?.areWanted != true
+            table.isIdle && connections.isEmpty && !directories.isWaiting && neighbours?.areWanted != true
         if !isIdle {
             idleTimer?.cancel()
             idleTimer = nil
@@ -454,8 +455,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     private func retire() {
-        let paths = folder.paths
-        let isRetired = folder.retire(listeners: [
+        let paths = directory.paths
+        let isRetired = directory.retire(listeners: [
             (paths.topicsSocket, sockets.topics), (paths.issuerSocket, sockets.issuer),
         ])
         guard isRetired else { return considerIdleness() }
@@ -465,9 +466,9 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     func stop(_ reason: String) {
-        unlink(folder.paths.topicsSocket)
-        unlink(folder.paths.issuerSocket)
-        unlink(folder.paths.callsSocket)
+        unlink(directory.paths.topicsSocket)
+        unlink(directory.paths.issuerSocket)
+        unlink(directory.paths.callsSocket)
         logger.info("node \(getpid()) ends: \(reason)")
         exit(0)
     }

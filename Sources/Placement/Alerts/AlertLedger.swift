@@ -19,12 +19,15 @@ package struct Incident: Hashable, Sendable {
     package let since: WallTime
     package var end: WallTime?
     /// Of a doubtful incident: when the lost host's runner had begun.
-    package var doubtedLife: UInt64?
+    package var suspectedRunnerStart: UInt64?
     /// Messages that each receiver has got: 1 after that of the beginning, 2 after that of the end.
     var told: [String: UInt64] = [:]
 
     package init(origin: String, number: UInt64, _ trouble: Trouble, since: WallTime) {
-        (self.origin, self.number, self.trouble, self.since) = (origin, number, trouble, since)
+        self.origin = origin
+        self.number = number
+        self.trouble = trouble
+        self.since = since
     }
 
     package var id: String { "\(origin)-\(number)" }
@@ -37,7 +40,7 @@ package struct Incident: Hashable, Sendable {
     fileprivate mutating func merge(_ other: Incident) {
         told.merge(other.told, uniquingKeysWith: max)
         end = [end, other.end].compactMap { $0 }.min()
-        if other.doubtedLife == nil { doubtedLife = nil }
+        if other.suspectedRunnerStart == nil { suspectedRunnerStart = nil }
     }
 }
 
@@ -55,7 +58,10 @@ package struct AlertLedger: Hashable, Sendable {
         /// Keys of the troubles of which nothing is known now. Their incidents stay as they are.
         package var unknown: Set<String> = []
 
-        package init(host: String) { (self.host, managers) = (host, [host]) }
+        package init(host: String) {
+            self.host = host
+            managers = [host]
+        }
     }
 
     private struct Duty: Hashable, Sendable {
@@ -122,9 +128,9 @@ package struct AlertLedger: Hashable, Sendable {
         incidents.removeAll { incident in
             guard let end = incident.end else { return false }
             let isRefuted =
-                incident.told.isEmpty && incident.doubtedLife != nil
-                && incident.doubtedLife == view.living[incident.trouble.host]
-            return isRefuted || end + Limits.alertRetrySpan < now
+                incident.told.isEmpty && incident.suspectedRunnerStart != nil
+                && incident.suspectedRunnerStart == view.living[incident.trouble.host]
+            return isRefuted || end + Limits.alertRetryInterval < now
                 || receivers.allSatisfy { incident.untold(to: $0) == 0 }
         }
         var open = Set(incidents.filter { $0.end == nil }.map(\.trouble.key))
@@ -139,7 +145,7 @@ package struct AlertLedger: Hashable, Sendable {
         let number = max(seen[view.host, default: 0] + 1, UInt64(clamping: now.milliseconds))
         var incident = Incident(origin: view.host, number: number, trouble, since: now)
         if trouble.kind == .hostLost, view.living.count <= view.silent.count {
-            incident.doubtedLife = view.silent[trouble.host]
+            incident.suspectedRunnerStart = view.silent[trouble.host]
         }
         seen[view.host] = number
         incidents.append(incident)
@@ -152,7 +158,7 @@ package struct AlertLedger: Hashable, Sendable {
         guard duties[receiver.id]?.host == view.host else { return nil }
         let incident = incidents.first { incident in
             let isInDoubt =
-                incident.doubtedLife != nil && incident.end == nil
+                incident.suspectedRunnerStart != nil && incident.end == nil
                 && view.living[incident.trouble.host] != nil
             return incident.untold(to: receiver) > 0 && !isInDoubt
         }
@@ -205,7 +211,7 @@ extension Incident {
     var item: CBOR {
         .array([
             .text(origin), .unsigned(number), trouble.item, since.item, end?.item ?? .null,
-            doubtedLife.map { .unsigned($0) } ?? .null, .members(told, as: CBOR.unsigned),
+            suspectedRunnerStart.map { .unsigned($0) } ?? .null, .members(told, as: CBOR.unsigned),
         ])
     }
 
@@ -216,7 +222,7 @@ extension Incident {
         else { return nil }
         self.init(origin: origin, number: number, trouble, since: since)
         end = WallTime(fields[4])
-        doubtedLife = fields[5]?.asCounter
+        suspectedRunnerStart = fields[5]?.asCounter
         told = fields.understoodMembers(6, as: \.asCounter)
     }
 }
@@ -225,5 +231,5 @@ extension Limits {
     /// Open incidents, and ended ones that wait for a receiver.
     package static let incidentsMaximum = 200
     /// An incident that has ended waits for a receiver for so long.
-    package static let alertRetrySpan = MonotonicTime.Span.seconds(3 * 86_400)
+    package static let alertRetryInterval = MonotonicTime.Duration.seconds(3 * 86_400)
 }

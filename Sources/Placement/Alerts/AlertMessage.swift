@@ -3,8 +3,8 @@
 import Primitives
 
 package struct AlertMessage: Hashable, Sendable {
-    /// The first word of `mesh` for that process; no verb of the command's own.
-    package static let verb = "deliver-alert"
+    /// The first word of `mesh` for that process; a hidden subcommand.
+    package static let subcommand = "deliver-alert"
     /// Its variable, which other users can't see as they could an argument.
     package static let variable = "MESH_ALERT"
 
@@ -16,7 +16,10 @@ package struct AlertMessage: Hashable, Sendable {
     package var isProbe = false
 
     package init(_ incident: Incident, isEnd: Bool, to receiver: AlertReceiver, from sender: String) {
-        (self.incident, self.isEnd, self.receiver, self.sender) = (incident, isEnd, receiver, sender)
+        self.incident = incident
+        self.isEnd = isEnd
+        self.receiver = receiver
+        self.sender = sender
     }
 
     package var title: String { (isEnd ? "Resolved: " : "Alert: ") + incident.trouble.title }

@@ -19,7 +19,10 @@ package struct AlertReceiver: Hashable, Sendable {
     /// Patterns of workloads; empty for all. Troubles of hosts pass in any case.
     package var names: [String] = []
 
-    package init(_ form: Form, _ address: String) { (self.form, self.address) = (form, address) }
+    package init(_ form: Form, _ address: String) {
+        self.form = form
+        self.address = address
+    }
 
     /// It stays when a password changes, so that nothing is told again.
     package var id: String { String(CBOR.texts([form.rawValue, address] + recipients).shortHash, radix: 16) }

@@ -43,5 +43,5 @@ package struct AlertStatus: Hashable, Sendable {
 
 extension MeshPaths {
     /// A list of `Trouble`, in which the agent of the sites tells the runner of their certificates.
-    package var siteTroublesFile: String { alertsFolder + "/sites" }
+    package var siteTroublesFile: String { alertsDirectory + "/sites" }
 }

@@ -48,9 +48,11 @@ package struct ManagerRecord: Hashable, Sendable {
             let revision = fields[1]?.asCounter, let key = try? X25519PublicKey(fields.bytes(2)),
             let sealed = fields[3]?.asBytes
         else { return nil }
-        (self.host, self.revision, sealKey, self.certificate, self.sealed) = (
-            host, revision, key, certificate, sealed
-        )
+        self.host = host
+        self.revision = revision
+        sealKey = key
+        self.certificate = certificate
+        self.sealed = sealed
     }
 }
 
@@ -64,7 +66,9 @@ package struct ManagerKey: Sendable {
         guard certificate.signingKey == key.publicKey, certificate.manages,
             trust.stands(by: certificate, at: now)
         else { return nil }
-        (self.key, self.certificate, seal) = (key, certificate, SealKey(of: key))
+        self.key = key
+        self.certificate = certificate
+        seal = SealKey(of: key)
     }
 }
 

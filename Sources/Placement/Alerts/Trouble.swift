@@ -18,7 +18,9 @@ package struct Trouble: Hashable, Sendable {
     package let text: String
 
     package init(_ kind: Kind, _ name: String = "", on host: String, _ text: String) {
-        (self.kind, self.name, self.host) = (kind, name.cut(to: 200), host)
+        self.kind = kind
+        self.name = name.cut(to: 200)
+        self.host = host
         self.text = text.cut(to: Limits.historyTextBytesMaximum)
     }
 
@@ -57,7 +59,8 @@ package struct HostReport: Hashable, Sendable {
     package let troubles: [Trouble]
 
     package init(revision: UInt64, troubles: [Trouble]) {
-        (self.revision, self.troubles) = (revision, Array(troubles.prefix(Limits.reportedTroublesMaximum)))
+        self.revision = revision
+        self.troubles = Array(troubles.prefix(Limits.reportedTroublesMaximum))
     }
 
     package var item: CBOR { .array([.unsigned(revision), .array(troubles.map(\.item))]) }

@@ -5,37 +5,46 @@ import Primitives
 import Workloads
 
 extension HistoryEntry {
-    /// Nil where the order changes nothing, as one that is only signed anew.
+    /// Nil where the order changes nothing, as one that is only signed again.
     ///
     /// - Parameter command: such as `mesh apply`.
     package init?(
         _ order: PlacementOrder, after former: PlacementOrder?, by user: String, with command: String,
         at time: WallTime
     ) {
-        var (kind, name, verb, changes) = (Kind.change, "", "", [String]())
+        var (kind, name, subcommand, changes) = (Kind.change, "", "", [String]())
         var details = ["by": user, "command": command]
         switch order.subject {
         case .remove(let workload):
             guard former?.spec != nil else { return nil }
-            (name, verb) = (workload.description, "removed")
+            name = workload.description
+            subcommand = "removed"
         case .host(let host, let duty, let labels):
             var (before, known) = ("open", [String: String]())
-            if case .host(_, let duty, let labels)? = former?.subject { (before, known) = (duty, labels) }
+            if case .host(_, let duty, let labels)? = former?.subject {
+                before = duty
+                known = labels
+            }
             guard duty != before || labels != known else { return nil }
             if !host.isEmpty { details["host"] = host }
-            verb = duty == before ? "labelled" : duty == "open" ? "opened" : duty
+            subcommand = duty == before ? "labelled" : duty == "open" ? "opened" : duty
             if duty == before { changes = labels.map { "\($0.key)=\($0.value)" }.sorted() }
         case .run(let spec, let isStopped, let turn):
-            (name, verb, details["file"]) = (spec.workload.description, "applied", spec.source)
+            name = spec.workload.description
+            subcommand = "applied"
+            details["file"] = spec.source
             guard case .run(let old, let wasStopped, let last)? = former?.subject else { break }
             changes = HistoryEntry.changes(from: old, to: spec)
-            if !old.place.home.isEmpty, !spec.place.home.isEmpty, old.place.home != spec.place.home {
-                (kind, verb) = (.move, "moved from \(old.place.home) to \(spec.place.home)")
-                (details["from"], details["to"]) = (old.place.home, spec.place.home)
+            if !old.placement.home.isEmpty, !spec.placement.home.isEmpty,
+                old.placement.home != spec.placement.home
+            {
+                kind = .move
+                subcommand = "moved from \(old.placement.home) to \(spec.placement.home)"
+                (details["from"], details["to"]) = (old.placement.home, spec.placement.home)
             } else if isStopped != wasStopped {
-                verb = !isStopped ? "resumed" : order.isPause ? "paused" : "stopped"
+                subcommand = !isStopped ? "resumed" : order.isPause ? "paused" : "stopped"
             } else if turn != last || !changes.isEmpty {
-                verb = changes.isEmpty ? "restarted" : "changed"
+                subcommand = changes.isEmpty ? "restarted" : "changed"
             } else {
                 return nil
             }
@@ -43,7 +52,7 @@ extension HistoryEntry {
         }
         let list = changes.joined(separator: ", ")
         details["changed"] = changes.isEmpty ? nil : list
-        let text = "\(verb) by \(user) (\(command))" + (changes.isEmpty ? "" : ": \(list)")
+        let text = "\(subcommand) by \(user) (\(command))" + (changes.isEmpty ? "" : ": \(list)")
         self.init(kind, name, text, details: details, at: time)
     }
 
@@ -57,14 +66,14 @@ extension HistoryEntry {
             switch name {
             case "image": "image \(before.image.name) → \(after.image.name)"
             case "its image": names.contains("image") ? nil : "the content of its image"
-            case "instances" where old.place.count != new.place.count:
-                "instances \(text(of: old.place.count)) → \(text(of: new.place.count))"
+            case "instances" where old.placement.count != new.placement.count:
+                "instances \(text(of: old.placement.count)) → \(text(of: new.placement.count))"
             default: name
             }
         }
     }
 
-    private static func text(of count: PlaceSettings.Count) -> String {
+    private static func text(of count: PlacementSettings.Count) -> String {
         if case .number(let number) = count { "\(number)" } else { "each-host" }
     }
 }

@@ -21,14 +21,17 @@ package struct HistoryEntry: Hashable, Sendable {
     package let text: String
     /// For programs, such as `exit_code`.
     package let details: [String: String]
-    /// The part that only managers may read on other hosts: a program's last words, or a check's answer.
+    /// The part that only managers may read on other hosts: a program's last output, or a check's answer.
     package var output: String
 
     package init(
         _ kind: Kind, _ name: String, _ text: String, output: String = "", details: [String: String] = [:],
         at time: WallTime
     ) {
-        (self.time, first, self.kind, self.name) = (time, time, kind.rawValue, name)
+        self.time = time
+        first = time
+        self.kind = kind.rawValue
+        self.name = name
         self.text = text.cut(to: Limits.historyTextBytesMaximum)
         self.output = output.cut(to: Limits.historyTextBytesMaximum)
         self.details = details.mapValues { $0.cut(to: 128) }
@@ -44,7 +47,7 @@ package struct HistoryEntry: Hashable, Sendable {
 
     package var identity: Identity { Identity(first: first, name: name) }
 
-    /// Last words may differ, since they often hold a time or a process id.
+    /// Last output may differ, since they often hold a time or a process id.
     func repeats(_ other: HistoryEntry) -> Bool {
         (kind, name, instance, text) == (other.kind, other.name, other.instance, other.text)
             && (kind != Kind.refusal.rawValue || output == other.output)

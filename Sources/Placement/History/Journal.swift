@@ -19,7 +19,7 @@ package struct Journal: Sendable {
     private var current: Int
     private var lastTime: WallTime?
 
-    /// - Parameter seed: chooses the first page. A host that was installed anew then hardly overwrites one of its former life.
+    /// - Parameter seed: chooses the first page. A host that was installed again then hardly overwrites one of its former life.
     package init(_ pages: [Int: [HistoryEntry]] = [:], seed: UInt64 = 0) {
         self.pages = pages.filter { (0..<Limits.historyPagesMaximum).contains($0.key) }
         sizes = self.pages.mapValues { $0.reduce(0) { $0 + Journal.size(of: $1) } }
@@ -40,7 +40,7 @@ package struct Journal: Sendable {
             current = number
         }
         while !insert(entry, opensPage: false) {
-            let old = oldest { $0.time + Limits.historySpan < entry.time }
+            let old = oldest { $0.time + Limits.historyDuration < entry.time }
             if old == nil, insert(entry, opensPage: true) { return }
             guard let (number, lost) = old ?? oldestOfLargestGroup() else { return }
             remove(lost, from: number)
@@ -80,7 +80,7 @@ package struct Journal: Sendable {
         .sorted { $0.entry.time > $1.entry.time }.prefix(3)
         var next = entry.time
         for (_, other) in like {
-            guard other.time <= next, next <= other.time + Limits.historyRepeatSpan else { return nil }
+            guard other.time <= next, next <= other.time + Limits.historyRepeatDuration else { return nil }
             next = other.first
         }
         return entry.kind != change && like.count == 3 ? like.first : nil
@@ -129,7 +129,10 @@ package struct Journal: Sendable {
         let name: String
         let kind: String
 
-        init(_ entry: HistoryEntry) { (name, kind) = (entry.name, entry.kind) }
+        init(_ entry: HistoryEntry) {
+            name = entry.name
+            kind = entry.kind
+        }
     }
 
     private func oldestOfLargestGroup() -> (Int, HistoryEntry)? {
@@ -144,7 +147,7 @@ extension Limits {
     package static let historyPagesMaximum = 128
     package static let historyPageBytesMaximum = 4 << 10
     /// Older entries give way to new ones before the journal grows.
-    package static let historySpan = MonotonicTime.Span.seconds(35 * 86_400)
+    package static let historyDuration = MonotonicTime.Duration.seconds(35 * 86_400)
     /// An event that comes again within this time is a repetition.
-    package static let historyRepeatSpan = MonotonicTime.Span.seconds(1_200)
+    package static let historyRepeatDuration = MonotonicTime.Duration.seconds(1_200)
 }

@@ -18,13 +18,13 @@ package struct SpecDifference: Hashable, Sendable {
         _ configuration: WorkloadConfiguration, hasStaleFiles: Bool = false
     ) {
         var (before, after) = (oldConfiguration, configuration)
-        (before.place, after.place) = (old.place, spec.place)
+        (before.placement, after.placement) = (old.placement, spec.placement)
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.needsStart).map(\.name)
         // Hosts of earlier releases read `names` at the start alone.
         if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
-        if old.folder != spec.folder { fixed.append("its directory") }
+        if old.directory != spec.directory { fixed.append("its directory") }
         if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
         if spec.images.differs(from: old.images) { fixed.append("its image") }
         if old.preparation != spec.preparation { fixed.append("its steps before the start") }
@@ -37,7 +37,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.networks.filter(\.isNamed) != spec.networks.filter(\.isNamed) { names.append("networks") }
         if old.labels != spec.labels { names.append("labels") }
         if old.ignoredSettings != spec.ignoredSettings { names.append("its warnings") }
-        if old.patience != spec.patience { names.append("its stop timeout") }
+        if old.stopTimeout != spec.stopTimeout { names.append("its stop timeout") }
         if old.health != spec.health, !names.contains("health") { names.append("health") }
     }
 }

@@ -4,8 +4,8 @@
 //
 //   Orders propose a home, and may be stale or contradict each other. The lease alone decides whether a host may write.
 //
-//   The home sends a request each second. It holds the lease for `leaseSpan` from the sending of a request that a majority of
-//   the voters has granted. A voter grants to another host only `leaseWaitSpan` after its last grant, or once the former
+//   The home sends a request each second. It holds the lease for `leaseDuration` from the sending of a request that a majority of
+//   the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the former
 //   holder has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two
 //   hosts never hold the lease together. Each host measures spans on its own clock, and never compares clocks.
 //
@@ -53,18 +53,24 @@ package struct Lease: Sendable {
 
     /// - Parameter run: another number at each start of the host's runner.
     package init(_ record: LeaseRecord, host: String, run: UInt64, at now: MonotonicTime) {
-        (self.record, self.host, self.run) = (record, host, run)
+        self.record = record
+        self.host = host
+        self.run = run
         // The former runner may have granted a moment ago.
-        (termBegin, steppedAt, grantedAt, quietSince, requestsAt) = (now, now, now, now, now)
+        termBegin = now
+        steppedAt = now
+        grantedAt = now
+        quietSince = now
+        requestsAt = now
     }
 
     /// When `advance` is due.
-    package var next: MonotonicTime { isHome ? requestsAt : steppedAt + Limits.leaseRenewalSpan }
+    package var next: MonotonicTime { isHome ? requestsAt : steppedAt + Limits.leaseRenewalInterval }
 
     package var status: LeaseStatus {
         var status = LeaseStatus(record)
         status.isHeld = deadline != nil
-        status.lapsed = steppedAt - quietSince >= Limits.leaseWaitSpan ? term : nil
+        status.lapsed = steppedAt - quietSince >= Limits.leaseWaitDuration ? term : nil
         return status
     }
 
@@ -76,13 +82,13 @@ package struct Lease: Sendable {
         var requests: [LeaseMessage] = []
         // A host that is its own majority gets through several rounds at once.
         while isHome, requestsAt <= now {
-            let isNew = now - termBegin < Limits.leaseWaitSpan * 2
+            let isNew = now - termBegin < Limits.leaseWaitDuration * 2
             let request = LeaseMessage(
                 kind: deadline != nil || isNew ? .request : .lateRequest, sender: host, origin: record.origin,
                 term: term, voters: record.voters, run: run, time: now)
             // A move waits for the first lease of a term.
-            let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalSpan
-            requestsAt = now + Limits.leaseRenewalSpan / (isUrgent ? 20 : deadline == nil ? 2 : 1)
+            let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalInterval
+            requestsAt = now + Limits.leaseRenewalInterval / (isUrgent ? 20 : deadline == nil ? 2 : 1)
             requests = [request]
             if vote(on: request, facts, at: now) { count(host, grantOf: now, facts, at: now) }
         }
@@ -94,7 +100,10 @@ package struct Lease: Sendable {
         -> [LeaseMessage]
     {
         guard message.origin == record.origin, message.sender != host else { return [] }
-        if message.voters.isNewer(than: record.voters) { (record.voters, grants) = (message.voters, [:]) }
+        if message.voters.isNewer(than: record.voters) {
+            record.voters = message.voters
+            grants = [:]
+        }
         follow(facts, at: now)
         switch message.kind {
         case .request, .lateRequest:
@@ -102,7 +111,8 @@ package struct Lease: Sendable {
             guard message.voters.hosts.contains(host) || record.promise.holder == host else { return [] }
             var answer = message
             answer.kind = vote(on: message, facts, at: now) ? .grant : .refusal
-            (answer.sender, answer.voters) = (host, record.voters)
+            answer.sender = host
+            answer.voters = record.voters
             return [answer]
         case .grant:
             if message.sender == record.promise.holder, message.term.holder != message.sender,
@@ -122,11 +132,14 @@ package struct Lease: Sendable {
     private mutating func follow(_ facts: Facts, at now: MonotonicTime) {
         // A host that has slept, or hears no majority, can't tell whether the holder works.
         let isDeaf = !record.voters.isMajority(facts.living.union([host]), without: facts.off)
-        if isDeaf || now - steppedAt > Limits.leaseRenewalSpan * 3 { quietSince = now }
+        if isDeaf || now - steppedAt > Limits.leaseRenewalInterval * 3 { quietSince = now }
         steppedAt = now
         if facts.term != term {
-            (term, grants) = (facts.term, [:])
-            (termBegin, quietSince, requestsAt) = (now, now, now)
+            term = facts.term
+            grants = [:]
+            termBegin = now
+            quietSince = now
+            requestsAt = now
         }
         if !isHome || deadline.map({ $0 <= now }) == true { deadline = nil }
     }
@@ -140,11 +153,12 @@ package struct Lease: Sendable {
             term.holder == host || !facts.isRunning
         else { return false }
         if !["", host, term.holder].contains(record.promise.holder), let grantedAt,
-            now - grantedAt < Limits.leaseWaitSpan
+            now - grantedAt < Limits.leaseWaitDuration
         {
             return false
         }
-        (record.promise, grantedAt) = (term, now)
+        record.promise = term
+        grantedAt = now
         return true
     }
 
@@ -158,7 +172,7 @@ package struct Lease: Sendable {
         let times = voters.compactMap { grants[$0] }.sorted(by: >)
         guard times.count * 2 > voters.count else { return }
         guard record.voters.term == term else { return change(to: record.voters.hosts, at: now) }
-        let end = times[voters.count / 2] + Limits.leaseSpan
+        let end = times[voters.count / 2] + Limits.leaseDuration
         guard end > now else { return }
         deadline = max(end, deadline ?? end)
         let next = voters == record.voters.hosts ? nextVoters(facts) : voters
@@ -167,7 +181,8 @@ package struct Lease: Sendable {
 
     private mutating func change(to hosts: [String], at now: MonotonicTime) {
         record.voters = LeaseVoters(hosts: hosts, term: term, version: record.voters.version + 1)
-        (grants, requestsAt) = ([:], now)
+        grants = [:]
+        requestsAt = now
     }
 
     /// One step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
@@ -202,8 +217,8 @@ extension LeaseVoters {
 }
 
 extension Limits {
-    package static let leaseRenewalSpan = MonotonicTime.Span.seconds(1)
-    package static let leaseSpan = MonotonicTime.Span.milliseconds(4_500)
-    /// Its lead over `leaseSpan` covers clocks of different speeds, and the time that killed programs take to end.
-    package static let leaseWaitSpan = MonotonicTime.Span.seconds(8)
+    package static let leaseRenewalInterval = MonotonicTime.Duration.seconds(1)
+    package static let leaseDuration = MonotonicTime.Duration.milliseconds(4_500)
+    /// Its lead over `leaseDuration` covers clocks of different speeds, and the time that killed programs take to end.
+    package static let leaseWaitDuration = MonotonicTime.Duration.seconds(8)
 }

@@ -9,7 +9,10 @@ package struct LeaseTerm: Hashable, Sendable {
     /// Empty before the first term.
     package var holder: String
 
-    package init(epoch: UInt64, holder: String) { (self.epoch, self.holder) = (epoch, holder) }
+    package init(epoch: UInt64, holder: String) {
+        self.epoch = epoch
+        self.holder = holder
+    }
 
     package static let none = LeaseTerm(epoch: 0, holder: "")
 
@@ -39,7 +42,8 @@ package struct LeaseRecord: Hashable, Sendable {
     package var voters: LeaseVoters
 
     package init(_ origin: LeaseOrigin) {
-        (self.origin, voters) = (origin, LeaseVoters(hosts: [origin.host]))
+        self.origin = origin
+        voters = LeaseVoters(hosts: [origin.host])
     }
 
     /// Whether this host may ever vote for the term.
@@ -50,7 +54,7 @@ package struct LeaseStatus: Hashable, Sendable {
     package var record: LeaseRecord
     /// Whether this host holds the lease.
     package var isHeld = false
-    /// The term whose holder this host has missed for `Limits.leaseWaitSpan`.
+    /// The term whose holder this host has missed for `Limits.leaseWaitDuration`.
     package var lapsed: LeaseTerm?
 
     package init(_ record: LeaseRecord) { self.record = record }

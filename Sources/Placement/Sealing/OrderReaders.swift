@@ -19,7 +19,8 @@ package struct ReaderKey: Sendable {
 
     package init?(_ key: SigningKeyPair, _ certificate: Certificate) {
         guard certificate.signingKey == key.publicKey else { return nil }
-        (self.certificate, seal) = (certificate, SealKey(of: key))
+        self.certificate = certificate
+        seal = SealKey(of: key)
         record = certificate.record(seal.publicKey.bytes, context: .orderReader, signedBy: key)
         signer = certificate.kind == .placement ? key : nil
     }
@@ -51,7 +52,8 @@ package struct OrderReaders: Sendable {
         }
         guard reader != nil || heardBytes < Limits.readerRecordsBytesMaximum else { return }
         heardBytes += bytes.count - (heard[key]?.count ?? 0)
-        (heard[key], readers[key]) = (bytes, reader)
+        heard[key] = bytes
+        readers[key] = reader
     }
 
     /// Follows revocations, new roots, and the ends of certificates.

@@ -82,7 +82,7 @@ extension HostStatus {
         for index in details.volumeRecords.indices {
             let name = details.volumeRecords[index].volumes.first.flatMap(owner)
             change(name, &details.volumeRecords[index].backups.trouble)
-            change(name, &details.volumeRecords[index].backups.place)
+            change(name, &details.volumeRecords[index].backups.location)
         }
     }
 }

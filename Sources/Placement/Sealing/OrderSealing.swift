@@ -7,7 +7,7 @@
 //   The seal holds the whole signed order. A host that can open it follows and keeps that order, as if it had come in plain text.
 //   Other hosts follow the outline (`WorkloadSpec.outline`), which is enough to place the workload and to open its ports.
 //
-//   So any reader can seal an order anew for a host that has joined, or write it in plain text for one of an earlier release,
+//   So any reader can seal an order again for a host that has joined, or write it in plain text for one of an earlier release,
 //   and the order stays the same. Readers compare the store with the keys that they know, and take turns by their names: mostly
 //   the first one has mended it before the second one's turn.
 
@@ -39,7 +39,7 @@ package struct OrderSealing {
     private var trust: OrderTrust?
     private var stored: [String: Stored] = [:]
     private var records: [String: [UInt8]] = [:]
-    /// When it is this host's turn to write a key anew, and before when it doesn't do so again.
+    /// When it is this host's turn to rewrite a key, and before when it doesn't do so again.
     private var turns: [String: MonotonicTime] = [:]
     private var pauses: [String: MonotonicTime] = [:]
     /// Keys that may need a repair; all of them while it is outdated.
@@ -57,7 +57,11 @@ package struct OrderSealing {
     }
 
     /// All of the store is about to be read.
-    package mutating func enterStore() { (stored, records, turns) = ([:], [:], [:]) }
+    package mutating func enterStore() {
+        stored = [:]
+        records = [:]
+        turns = [:]
+    }
 
     // MARK: Readers
 
@@ -68,10 +72,13 @@ package struct OrderSealing {
 
     /// Takes this host's keys, the issuer's first, and the trust of this moment.
     package mutating func use(_ keys: [ReaderKey], _ trust: OrderTrust, at now: WallTime) {
-        let (isNew, before) = (trust != self.trust, readers.readers)
+        let isNew = trust != self.trust
+        let before = readers.readers
         readers.review(trust, isNew: isNew, at: now)
         if isNew || keys.map(\.certificate) != own.map(\.certificate) {
-            (own, self.trust, isOutdated) = (keys, trust, true)
+            own = keys
+            self.trust = trust
+            isOutdated = true
             signers = keys.filter { $0.signer != nil && trust.stands(by: $0.certificate, at: now) }
             for key in published {
                 readers.hear(key.record, under: OrderReaders.key(of: key.certificate), trust, at: now)
@@ -126,7 +133,8 @@ package struct OrderSealing {
             return value
         }
         let bytes = open(seal)
-        let (order, outline) = (bytes.flatMap { PlacementOrder(accepted: $0) }, try? trust?.read(value))
+        let order = bytes.flatMap { PlacementOrder(accepted: $0) }
+        let outline = try? trust?.read(value)
         var entry = Stored(
             issuedAt: (order ?? outline)?.issuedAt, hints: SealKey.hints(in: seal), isReadable: bytes != nil)
         if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
@@ -173,7 +181,7 @@ package struct OrderSealing {
     /// Call it when this host holds another order under a key.
     package mutating func doubt(_ key: String) { doubts.insert(key) }
 
-    /// The keys whose orders this host is to write anew now.
+    /// The keys whose orders this host is to write again now.
     ///
     /// - Parameters:
     ///   - held: the order that this host has under a key.
@@ -193,10 +201,10 @@ package struct OrderSealing {
                 return entry.hints?.contains(reader.hint) != false && precedes(host)
             }
             let turn =
-                turns[key] ?? max(now + Limits.sealTurnSpan * UInt64(min(before, 10)), pauses[key] ?? now)
+                turns[key] ?? max(now + Limits.sealTurnDuration * UInt64(min(before, 10)), pauses[key] ?? now)
             if turn <= now {
                 due.append(key)
-                pauses[key] = now + Limits.sealPauseSpan
+                pauses[key] = now + Limits.sealPauseDuration
             }
             waiting[key] = turn <= now ? pauses[key] : turn
         }
@@ -222,7 +230,7 @@ package struct OrderSealing {
 
 extension Limits {
     /// Between the turns of two hosts.
-    static let sealTurnSpan = MonotonicTime.Span.milliseconds(300)
+    static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
     /// Between two repairs of one key by one host, where hosts don't know the same.
-    static let sealPauseSpan = MonotonicTime.Span.seconds(1)
+    static let sealPauseDuration = MonotonicTime.Duration.seconds(1)
 }

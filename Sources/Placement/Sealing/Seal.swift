@@ -1,4 +1,4 @@
-// Data that lies on every host, and that only some can read: orders, programs' last words, and alert settings.
+// Data that lies on every host, and that only some can read: orders, programs' last output, and alert settings.
 //
 // Theory of operation
 //
@@ -52,7 +52,8 @@ package final class Sealer {
 
     /// - Parameter seed: 32 random bytes that no other sealer gets.
     package init(seed: [UInt8]) {
-        (self.seed, pair) = (seed, X25519KeyPair(secret: BLAKE2b.hash([], key: seed)))
+        self.seed = seed
+        pair = X25519KeyPair(secret: BLAKE2b.hash([], key: seed))
     }
 
     package func seal(_ content: [UInt8], for readers: [X25519PublicKey]) -> [UInt8] {

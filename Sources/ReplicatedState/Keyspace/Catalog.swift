@@ -42,7 +42,7 @@ struct Catalog {
         return (kind, ByteString(Array(key.bytes[(prefix.count + 1)...])))
     }
 
-    /// The mutations that make it anew.
+    /// The mutations that make it again.
     var snapshot: [Mutation] { entries.keys.sorted().map { .setString($0, entries[$0] ?? .empty) } }
 
     /// The value of an entry: a list of words.
@@ -62,7 +62,8 @@ struct Catalog {
 extension Keyspace {
     /// Sets or removes an entry, with its mutation.
     mutating func setCatalog(_ kind: Catalog.Kind, _ name: ByteString, _ words: [ByteString]?) {
-        let (key, value) = (Catalog.key(kind, name), words.map(Catalog.value))
+        let key = Catalog.key(kind, name)
+        let value = words.map(Catalog.value)
         guard value != nil || catalog.entries[key] != nil else { return }
         placeInCatalog(key, value)
         record(value.map { .setString(key, $0) } ?? .delete(key))

@@ -7,9 +7,14 @@ extension Keyspace {
     /// whatever they say, nothing traps: what can't be done isn't. Watchers are told, and who waits for one
     /// of the keys is noted in `ready`.
     mutating func apply(_ mutations: [Mutation]) {
-        let (wasRecording, before) = (isRecording, selected)
+        let wasRecording = isRecording
+        let before = selected
         isRecording = false
-        defer { (isRecording, selected, strong.toldEvents) = (wasRecording, before, []) }
+        defer {
+            isRecording = wasRecording
+            selected = before
+            strong.toldEvents = []
+        }
         for mutation in mutations { apply(mutation) }
     }
 
@@ -143,16 +148,16 @@ extension Keyspace {
         guard let index = place(key, for: mutation, .list, { _ in .list(ListObject()) }) else { return }
         guard case .list(let object) = value(at: index) else { return }
         switch mutation {
-        case .insertElements(_, let place, let elements):
-            var place = min(max(place, 0), object.ring.count)
+        case .insertElements(_, let position, let elements):
+            var position = min(max(position, 0), object.ring.count)
             for element in elements {
-                object.ring.insert(element, at: place)
-                place += 1
+                object.ring.insert(element, at: position)
+                position += 1
             }
-        case .setElement(_, let place, let element):
-            if place >= 0, place < object.ring.count { object.ring[place] = element }
-        case .removeElements(_, let place, let count):
-            let start = min(max(place, 0), object.ring.count)
+        case .setElement(_, let position, let element):
+            if position >= 0, position < object.ring.count { object.ring[position] = element }
+        case .removeElements(_, let position, let count):
+            let start = min(max(position, 0), object.ring.count)
             remove(start..<start + min(max(count, 0), object.ring.count - start), of: object)
         default: break
         }
@@ -198,7 +203,8 @@ extension Keyspace {
         if isTracked { isEmptied = true }
         let old = databases[selected].items
         guard !old.isEmpty else { return }
-        let (bytes, expiries) = (databases[selected].footprint, databases[selected].expiries)
+        let bytes = databases[selected].footprint
+        let expiries = databases[selected].expiries
         discard((old, expiries), elements: bytes / Limits.largeElementBytes)
         databases[selected].items.removeAll()
         databases[selected].expiries = ScoreTree()

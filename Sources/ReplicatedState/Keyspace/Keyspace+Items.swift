@@ -47,7 +47,7 @@ extension Keyspace {
     }
 
     /// The string of a key; nil: there is no key.
-    mutating func stringToRead(_ key: ByteString) throws(CommandError) -> ByteString? {
+    mutating func stringToRead(_ key: ByteString) throws(RedisError) -> ByteString? {
         guard let index = findToRead(key) else { return nil }
         guard let string = value(at: index).string else { throw .wrongType }
         return string
@@ -101,13 +101,13 @@ extension Keyspace {
     private mutating func disturbWatchers(of key: ByteString) {
         guard let index = databases[selected].watched.index(of: key) else { return }
         let isGone = databases[selected].items.index(of: key) == nil
-        for place in databases[selected].watched[index].value.indices {
+        for position in databases[selected].watched[index].value.indices {
             // What had expired already and is now removed hasn't changed.
-            if databases[selected].watched[index].value[place].wasExpired {
-                databases[selected].watched[index].value[place].wasExpired = false
+            if databases[selected].watched[index].value[position].wasExpired {
+                databases[selected].watched[index].value[position].wasExpired = false
                 if isGone { continue }
             }
-            disturbed.append(databases[selected].watched[index].value[place].client)
+            disturbed.append(databases[selected].watched[index].value[position].client)
         }
     }
 
@@ -227,14 +227,15 @@ extension Keyspace {
             bytes += mutation.valueBytes
         }
         kept.reverse()
-        (mutations, mutationBytes) = (kept, bytes)
+        mutations = kept
+        mutationBytes = bytes
         mutationBytesMaximum = max(Limits.replicatedTurnBytesMaximum, bytes * 2)
     }
 
     /// Gives what was recorded for an empty array, which is filled next: so two arrays are enough for all turns.
     mutating func swapMutations(_ empty: inout [Mutation]) {
         swap(&mutations, &empty)
-        mutationPlaces.removeAll(keepingCapacity: mutationPlaces.capacity <= Limits.stateArgumentsKept)
+        mutationPositions.removeAll(keepingCapacity: mutationPositions.capacity <= Limits.stateArgumentsKept)
         large.elements = 0
         mutationBytes = 0
         mutationBytesMaximum = Limits.replicatedTurnBytesMaximum

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Replicas say in their greetings which classes of events they publish. The leader puts those into each entry, as
+//   Replicas say in their hellos which classes of events they publish. The leader puts those into each entry, as
 //   mutations of a key that is in no database, which release 0.1.0 therefore skips. The first names the classes; of these
 //   a follower publishes what the entry says, and of others what it guesses from the changes.
 

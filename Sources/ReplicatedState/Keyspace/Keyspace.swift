@@ -31,7 +31,7 @@ package struct Keyspace {
     // MARK: The command that runs
 
     var arguments: ContiguousArray<ByteString> = []
-    var command: Command?
+    var command: RedisCommand?
     /// The name of the command as errors give it: `config|get`.
     var commandName: String { command?.name ?? "" }
     var reply = RESPWriter()
@@ -41,7 +41,7 @@ package struct Keyspace {
     var now: Int64 = 0
     /// Keys of an earlier time than this have ended. `now`, but where somebody else decides it.
     var ends: Int64 = 0
-    var dice: Dice
+    var dice: CommandRandom
     /// A command of a transaction or a script doesn't wait.
     var mayWait = true
     var isInScript = false
@@ -52,7 +52,7 @@ package struct Keyspace {
     package var mutations: [Mutation] = []
     /// For the first of them, as far as they set strings: the key's index in its database. An eventual replica's store gets
     /// the same keys in the same order, and so mostly has them at the same index.
-    var mutationPlaces: ContiguousArray<Int> = []
+    var mutationPositions: ContiguousArray<Int> = []
     /// Roughly the bytes of the values in `mutations`.
     var mutationBytes = 0
     /// Beyond it what is overwritten is dropped.
@@ -76,7 +76,7 @@ package struct Keyspace {
     let hash: SeededHash
 
     package init(seed: UInt64) {
-        var dice = Dice(seed: seed)
+        var dice = CommandRandom(seed: seed)
         let hash = SeededHash(k0: dice.next(), k1: dice.next())
         self.hash = hash
         self.dice = dice
@@ -107,7 +107,8 @@ package struct Keyspace {
 
         /// Counts the footprint again, and returns its growth.
         mutating func measure(under key: ByteString, hasReplicas: Bool) -> Int {
-            let (before, bytes) = (footprint, Footprint.of(key, value, hasReplicas: hasReplicas))
+            let before = footprint
+            let bytes = Footprint.of(key, value, hasReplicas: hasReplicas)
             let shift = max(0, Int.bitWidth &- 16 &- bytes.leadingZeroBitCount)
             footprintShift = UInt8(truncatingIfNeeded: shift)
             footprintBits = UInt16(truncatingIfNeeded: bytes &>> shift)
@@ -190,7 +191,7 @@ struct Wait {
 
     var keys: [ByteString]
     var purpose: Purpose
-    /// Milliseconds; 0: for ever.
+    /// Milliseconds; 0: no limit.
     var timeout: Int64
 }
 

@@ -155,10 +155,12 @@ extension Keyspace {
 
     /// Records that `target` has the value that `source` had before this command.
     mutating func recordCopy(of value: Value, from source: ByteString, to target: ByteString) {
-        let (frozen, settings) = (value.copied(), settings)
+        let frozen = value.copied()
+        let settings = settings
         let change = LargeChange(.copy(source, to: target)) {
             var scratch = Keyspace(seed: 0)
-            (scratch.settings, scratch.mutationBytesMaximum) = (settings, .max)
+            scratch.settings = settings
+            scratch.mutationBytesMaximum = .max
             scratch.recordWhole(frozen, under: target)
             return scratch.mutations
         }

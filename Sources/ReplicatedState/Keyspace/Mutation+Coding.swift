@@ -124,7 +124,7 @@ extension Mutation {
         case .deleteAll: .deleteAll
         case .delete: .delete(key)
         case .copy: .large(LargeChange(.copy(try reader.string(), to: key)))
-        case .flush: .large(LargeChange(.flush(database: try reader.place())))
+        case .flush: .large(LargeChange(.flush(database: try reader.position())))
         case .expire: .expire(key)
         case .persist: .setExpiry(key, nil)
         case .setExpiry: .setExpiry(key, WallTime(milliseconds: try reader.signed()))
@@ -142,9 +142,9 @@ extension Mutation {
         case .setEntry, .setGroupRecord: .setEntry(key, id: try reader.string(), try reader.string())
         case .removeEntry, .removeGroupRecord: .removeEntry(key, id: try reader.string())
         case .insertElements:
-            .insertElements(key, index: try reader.place(), try reader.strings())
-        case .setElement: .setElement(key, index: try reader.place(), try reader.string())
-        case .removeElements: .removeElements(key, index: try reader.place(), count: try reader.place())
+            .insertElements(key, index: try reader.position(), try reader.strings())
+        case .setElement: .setElement(key, index: try reader.position(), try reader.string())
+        case .removeElements: .removeElements(key, index: try reader.position(), count: try reader.position())
         }
     }
 
@@ -166,10 +166,10 @@ extension Mutation {
 extension CompactReader {
     fileprivate mutating func score() throws(CompactError) -> Double { Double(bitPattern: try fixed()) }
 
-    fileprivate mutating func place() throws(CompactError) -> Int {
-        let place = try unsigned()
-        guard place <= UInt64(Int32.max) else { throw .tooLarge(what: "place", count: place) }
-        return Int(place)
+    fileprivate mutating func position() throws(CompactError) -> Int {
+        let position = try unsigned()
+        guard position <= UInt64(Int32.max) else { throw .tooLarge(what: "place", count: position) }
+        return Int(position)
     }
 
     mutating func strings() throws(CompactError) -> [ByteString] {

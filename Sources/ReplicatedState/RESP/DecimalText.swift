@@ -197,7 +197,7 @@ struct ExactDecimal {
         let digits = trimmed
         var text: [UInt8] = isNegative && digits != [0] ? [UInt8(ascii: "-")] : []
         if point <= 0 { text.append(48) }
-        for place in 0..<max(point, 0) { text.append(48 + (place < digits.count ? digits[place] : 0)) }
+        for index in 0..<max(point, 0) { text.append(48 + (index < digits.count ? digits[index] : 0)) }
         if digits.count > point, digits != [0] {
             text.append(UInt8(ascii: "."))
             text += [UInt8](repeating: 48, count: max(-point, 0))

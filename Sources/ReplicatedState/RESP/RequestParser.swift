@@ -77,7 +77,8 @@ package struct RequestParser {
     package mutating func shrink() {
         if position == buffer.count, buffer.capacity > 1 << 17 {
             buffer = []
-            (position, looked) = (0, 0)
+            position = 0
+            looked = 0
         }
         if missing == 0, arguments.capacity > Limits.stateArgumentsKept { arguments = [] }
     }
@@ -193,7 +194,10 @@ package struct RequestParser {
             left &-= 1
         }
         guard left < missing else { return }
-        (position, looked, missing, requestBytes) = (start, start, left, total)
+        position = start
+        looked = start
+        missing = left
+        requestBytes = total
     }
 
     private mutating func firstWord(_ argument: UnsafeRawBufferPointer) -> ByteString {

@@ -24,7 +24,7 @@ package protocol SharedState: SendableMetatype {
 
     mutating func use(_ engine: any ScriptEngine)
     /// `give` gets what others are to hear while a call of this replica takes long; nil: nothing.
-    mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void)
+    mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void)
     mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID?
     mutating func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
     mutating func closed(_ client: ClientID, at now: Now)
@@ -34,7 +34,7 @@ package protocol SharedState: SendableMetatype {
     var answersAwaitDisk: Bool { mutating get }
     var wantsOutcomes: Bool { mutating get }
     /// A sync that takes less is best done where the replica runs: nothing is gained meanwhile.
-    var syncTimeout: MonotonicTime.Span { mutating get }
+    var syncTimeout: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas
 
@@ -55,9 +55,9 @@ extension StateReplica: SharedState {
     }
 
     /// Nobody waits for it.
-    package mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void) {}
+    package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
-    package var syncTimeout: MonotonicTime.Span {
+    package var syncTimeout: MonotonicTime.Duration {
         mutating get { answersAwaitDisk ? Limits.stateSyncTimeout : .milliseconds(0) }
     }
 }
@@ -69,9 +69,9 @@ extension StrongReplica: SharedState {
         return position < core.commitIndex
             ? "waiting" : core.members.isVoter(core.id) ? "follower" : "learner"
     }
-    package mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void) { pulseGiven = give }
+    package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) { pulseGiven = give }
     /// A leader can go on without its own disk, once others have what it sent.
-    package var syncTimeout: MonotonicTime.Span {
+    package var syncTimeout: MonotonicTime.Duration {
         mutating get {
             guard isServing else { return .milliseconds(0) }
             return core?.isLeader == true ? Limits.groupLeaderSyncTimeout : Limits.stateSyncTimeout
@@ -80,6 +80,6 @@ extension StrongReplica: SharedState {
 }
 
 extension Limits {
-    static let stateSyncTimeout = MonotonicTime.Span.milliseconds(4)
-    static let groupLeaderSyncTimeout = MonotonicTime.Span(nanoseconds: 500_000)
+    static let stateSyncTimeout = MonotonicTime.Duration.milliseconds(4)
+    static let groupLeaderSyncTimeout = MonotonicTime.Duration(nanoseconds: 500_000)
 }

@@ -56,8 +56,11 @@ final class StoreJob: BackgroundJob, @unchecked Sendable {
     var mutations: [Mutation] = []
 
     init(_ work: Work, _ store: ReplicatedStore, _ gossip: StateGossip, partSize: Int, at now: Now) {
-        (self.work, self.store, self.gossip) = (work, store, gossip)
-        (self.partSize, self.now) = (partSize, now)
+        self.work = work
+        self.store = store
+        self.gossip = gossip
+        self.partSize = partSize
+        self.now = now
         super.init(isUrgent: true)
     }
 
@@ -96,7 +99,8 @@ final class DecodingJob: BackgroundJob, @unchecked Sendable {
     var lock = KeyLock()
 
     init(_ deltas: [[UInt8]], from peer: InstanceID) {
-        (self.deltas, self.peer) = (deltas, peer)
+        self.deltas = deltas
+        self.peer = peer
         super.init(isUrgent: true)
     }
 
@@ -229,8 +233,11 @@ extension StateReplica {
     private mutating func lend(for work: StoreJob.Work, at now: Now) {
         let job = StoreJob(work, store, gossip, partSize: partSize, at: now)
         store.entries.removeAll()
-        (store.log, store.open, store.unsettled) = (DeltaLog(), nil, Unsettled())
-        (background.job, background.answered) = (job, server.keyspace.large.batch - 1)
+        store.log = DeltaLog()
+        store.open = nil
+        store.unsettled = Unsettled()
+        background.job = job
+        background.answered = server.keyspace.large.batch - 1
         if settings.fsync == .always { background.records = (lastRecord, nil) }
         server.keyspace.large.jobs.append(job)
     }
@@ -238,7 +245,9 @@ extension StateReplica {
     mutating func takeBack(from job: StoreJob, at now: Now) {
         swap(&store, &job.store)
         swap(&gossip, &job.gossip)
-        (background.job, background.isCatchingUp, background.isDraining) = (nil, false, true)
+        background.job = nil
+        background.isCatchingUp = false
+        background.isDraining = true
         var checksums = job.checksums[...]
         for effect in job.effects {
             guard case .joined(let delta) = effect else {
@@ -291,7 +300,8 @@ extension StateReplica {
             background.join = .joining
             lend(for: .join(job), at: now)
         case .applying(var rest)?:
-            var (part, elements) = ([Mutation](), 0)
+            var part = [Mutation]()
+            var elements = 0
             while elements < partSize, let next = rest.popFirst() {
                 part.append(next)
                 if case .insertElements(_, _, let some) = next {

@@ -20,8 +20,8 @@ extension StateReplica {
     /// The beginning of the turn's delta, where that is plain strings: see `ReplicatedStore.absorb`.
     private static func absorb(_ keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now) {
         let count = keyspace.mutations.count
-        store.absorb(&keyspace.mutations, likelyAt: keyspace.mutationPlaces, at: now)
-        keyspace.mutationPlaces.removeAll(keepingCapacity: true)
+        store.absorb(&keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
+        keyspace.mutationPositions.removeAll(keepingCapacity: true)
         if keyspace.mutations.isEmpty {
             keyspace.mutationBytes = 0
         } else if keyspace.mutations.count < count {
@@ -82,7 +82,7 @@ final class ReplicaFacts {
     /// Those who take nothing from here.
     var refusedBy: [String] = []
     /// As of the last round of gossip.
-    var standings: [Standing] = []
+    var standings: [ReplicaLifecycle] = []
     var contexts: [[UInt64]] = []
     var connected: [ReplicaID] = []
     /// BGSAVE, during this turn.
@@ -114,7 +114,8 @@ extension StateReplica {
     }
 
     mutating func noteFacts() {
-        (facts.seen, facts.names) = (store.seen, store.replicas.names)
+        facts.seen = store.seen
+        facts.names = store.replicas.names
         facts.peers = gossip.peerIDs.count
         facts.store = store.statistics
         facts.gossip = gossip.statistics

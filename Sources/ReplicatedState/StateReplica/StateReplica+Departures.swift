@@ -101,8 +101,8 @@ extension StateReplica {
         guard !ended.isEmpty, endsTold.rounds & (endsTold.rounds - 1) == 0 else { return }
         for peer in gossip.peers {
             guard let replica = peer.replica else { continue }
-            let news = ended.filter { !store.knows(replica, endOf: $0.name) }
-            if !news.isEmpty { tell(peer.id, news) }
+            let updates = ended.filter { !store.knows(replica, endOf: $0.name) }
+            if !updates.isEmpty { tell(peer.id, updates) }
         }
     }
 
@@ -127,9 +127,9 @@ extension StateReplica {
 extension ReplicaFacts {
     var replicas: [ReplicaDescription] {
         var found: [ReplicaDescription] = []
-        for (place, name) in names.enumerated() where place < standings.count {
-            guard let standing = standings[place].name else { continue }
-            let context = place == 0 ? seen : place < contexts.count ? contexts[place] : []
+        for (index, name) in names.enumerated() where index < standings.count {
+            guard let standing = standings[index].name else { continue }
+            let context = index == 0 ? seen : index < contexts.count ? contexts[index] : []
             var counters: [(name: String, counter: UInt64)] = []
             for (other, counter) in context.enumerated() where counter > 0 && other < names.count {
                 guard other < standings.count, standings[other].hasContext else { continue }
@@ -137,8 +137,8 @@ extension ReplicaFacts {
             }
             found.append(
                 ReplicaDescription(
-                    name: name.description, standing: place == 0 ? "own" : standing,
-                    isConnected: connected.contains(name), changes: place < seen.count ? seen[place] : 0,
+                    name: name.description, standing: index == 0 ? "own" : standing,
+                    isConnected: connected.contains(name), changes: index < seen.count ? seen[index] : 0,
                     seen: counters.sorted { $0.name < $1.name }))
         }
         return found.sorted { $0.name < $1.name }
@@ -161,7 +161,7 @@ extension ReplicaFacts {
     }
 }
 
-extension Standing {
+extension ReplicaLifecycle {
     /// nil: the place is nobody's.
     fileprivate var name: String? {
         switch self {

@@ -17,7 +17,7 @@ extension StateReplica {
     }
 
     /// Those that came while the log was being read: what is said now is of the whole store, in its epoch.
-    mutating func greetEarly(at now: Now) {
+    mutating func sendHelloEarly(at now: Now) {
         for peer in early { gossip(.peerUp(peer), at: now) }
         early = []
     }
@@ -85,12 +85,14 @@ extension StateReplica {
             case .send(let peer, let bytes): effects.append(.send([Message.gossip] + bytes, to: peer))
             case .joined(let delta): keep(delta)
             case .reconciled:
-                (isSnapshotWanted, mergeKeeping) = (true, .wanted)
+                isSnapshotWanted = true
+                mergeKeeping = .wanted
                 clockRefusals.removeAll()
             case .apply(let mutations): show(mutations, at: now)
             case .acknowledged: noteAcknowledgements()
             case .refused(let peer, let refusal): noteRefusal(refusal, of: peer, at: now)
-            case .refusedBy(let peer, let isForGood): noteRefusal(isForGood: isForGood, by: peer, at: now)
+            case .refusedBy(let peer, let isPermanent):
+                noteRefusal(isPermanent: isPermanent, by: peer, at: now)
             }
         }
         // Who is connected is known from the first moment: CRDT.FORGET asks for it.

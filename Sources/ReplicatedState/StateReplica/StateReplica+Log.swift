@@ -138,7 +138,7 @@ extension StateReplica {
         noteFacts()
         noteReplicas()
         effects.append(.ready)
-        greetEarly(at: now)
+        sendHelloEarly(at: now)
     }
 }
 
@@ -153,7 +153,10 @@ extension StateReplica {
     }
 
     mutating func beginSnapshot() {
-        if facts.wantsSnapshot { (facts.wantsSnapshot, isSnapshotWanted) = (false, true) }
+        if facts.wantsSnapshot {
+            facts.wantsSnapshot = false
+            isSnapshotWanted = true
+        }
         writeSnapshot()
         guard isSnapshotWanted, export == nil, background.job == nil, log.beginSnapshot() != nil else {
             return
@@ -175,7 +178,8 @@ extension StateReplica {
                 job.pieces.removeFirst()
             }
             if job.isComplete {
-                (export, server.keyspace.large.isSnapshotRunning) = (nil, false)
+                export = nil
+                server.keyspace.large.isSnapshotRunning = false
                 return log.endSnapshot()
             }
             if server.keyspace.large.isSnapshotRunning {

@@ -24,11 +24,11 @@ extension StateReplica {
     }
 
     /// Another takes nothing of what is written here.
-    mutating func noteRefusal(isForGood: Bool, by peer: InstanceID, at now: Now) {
+    mutating func noteRefusal(isPermanent: Bool, by peer: InstanceID, at now: Now) {
         guard let more = refusals.note(.refusedBy, of: peer, at: now.monotonic) else { return }
         let times = more > 0 ? " (said \(more) more times)" : ""
         let way =
-            isForGood
+            isPermanent
             ? "mesh state export, and mesh state import --anew where the directory was, write again what is shown here"
             : "its log says why; the next start of this workload begins a new epoch"
         effects.append(
@@ -42,7 +42,7 @@ extension StateReplica {
     mutating func noteClocks() {
         guard !clockRefusals.isEmpty || !facts.clocksAhead.isEmpty else { return }
         clockRefusals = clockRefusals.filter { origin, refusal in
-            store.replicas.place(of: origin) != nil && store.counter(of: origin) == refusal.counter
+            store.replicas.position(of: origin) != nil && store.counter(of: origin) == refusal.counter
         }
         facts.clocksAhead = clockRefusals.map { ($0.key, $0.value.milliseconds) }.sorted { $0.0 < $1.0 }
     }

@@ -44,7 +44,7 @@ package struct StateReplica {
     }
 
     package struct Settings: Sendable {
-        /// What names this replica for good: its folder, and the identity.
+        /// What names this replica permanently: its directory, and the identity.
         package var name: [UInt8]
         package var group: StateGroup
         package var fsync: StateLogConfiguration.FsyncPolicy
@@ -311,7 +311,8 @@ extension StateReplica {
     /// On a full disk only those wait that changed something before it was known to be full, and what
     /// follows them on their connections.
     private mutating func hold(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
-        let (record, isFull) = (awaitedRecord, server.writeRefusal != nil)
+        let record = awaitedRecord
+        let isFull = server.writeRefusal != nil
         var added: [HeldAnswer] = []
         let waiting = isFull ? Set(held.map(\.client)) : []
         server.takeOutput { client, bytes, closes in
@@ -337,9 +338,9 @@ extension ArraySlice<Mutation> {
     /// How many of them one delta takes: all, unless they are larger than what a record holds.
     var countForDelta: Int {
         var bytes = 0
-        for (place, mutation) in enumerated() {
+        for (index, mutation) in enumerated() {
             bytes += mutation.valueBytes
-            if bytes > Limits.replicatedDeltaBytesMaximum { return Swift.max(place, 1) }
+            if bytes > Limits.replicatedDeltaBytesMaximum { return Swift.max(index, 1) }
         }
         return count
     }

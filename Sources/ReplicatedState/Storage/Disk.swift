@@ -1,4 +1,4 @@
-// The seam between what decides and what writes: one folder of files, worked by one thread in the sidecar,
+// The seam between what decides and what writes: one directory of files, worked by one thread in the sidecar,
 // and by a simulated disk in the tests.
 //
 // Theory of operation
@@ -9,7 +9,7 @@
 //   so" is one job and one crossing between threads, and nothing has to be locked.
 //
 //   What the core believes of a disk, and no more: what was written before a sync that succeeded is there
-//   after any crash; a rename or removal is there after the folder's next sync; after a crash, each byte
+//   after any crash; a rename or removal is there after the directory's next sync; after a crash, each byte
 //   of a write that wasn't synced is either as before or as written; a read may return anything, since
 //   disks rot. After a sync that failed nothing is known of what it was to make durable: the kernel may
 //   have dropped it and report success the next time (Rebello et al. 2020, "Can Applications Recover from
@@ -30,9 +30,9 @@ package struct DiskJob: Equatable, Sendable {
     }
 }
 
-/// One operation in the disk's folder. `file` is a plain name, without a slash.
+/// One operation in the disk's directory. `file` is a plain name, without a slash.
 package enum DiskOperation: Hashable, Sendable {
-    /// Answers `files`: every plain file of the folder.
+    /// Answers `files`: every plain file of the directory.
     case list
     /// Answers `bytes`: fewer than `count` where the file ends before. A file that isn't there is empty.
     case read(file: String, offset: Int, count: Int)
@@ -48,7 +48,7 @@ package enum DiskOperation: Hashable, Sendable {
     /// A file that isn't there is no failure.
     case remove(file: String)
     /// All renames, removals and new files so far are durable.
-    case syncFolder
+    case syncDirectory
 }
 
 package enum DiskAnswer: Equatable, Sendable {
@@ -75,7 +75,7 @@ package struct DiskFailure: Error, Hashable, Sendable {
         case barred
         /// No memory or descriptor: the file itself may be whole.
         case exhausted
-        /// Anything else: the disk, or the folder, isn't what it was.
+        /// Anything else: the disk, or the directory, isn't what it was.
         case failed
     }
     package var kind: Kind

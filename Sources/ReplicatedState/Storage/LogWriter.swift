@@ -70,8 +70,8 @@ struct LogWriter {
 
     /// When a sync is due that nothing else causes.
     var syncDeadline: MonotonicTime? {
-        guard case .interval(let span) = configuration.fsync, flight == nil else { return nil }
-        return unsyncedSince.map { $0 + span }
+        guard case .interval(let duration) = configuration.fsync, flight == nil else { return nil }
+        return unsyncedSince.map { $0 + duration }
     }
 
     // MARK: Jobs
@@ -109,7 +109,7 @@ struct LogWriter {
         if isSyncWanted { return true }
         switch configuration.fsync {
         case .always: return true
-        case .interval(let span): return unsyncedSince.map { $0 + span <= now } ?? false
+        case .interval(let duration): return unsyncedSince.map { $0 + duration <= now } ?? false
         case .none: return false
         }
     }
@@ -135,7 +135,7 @@ struct LogWriter {
         let rest = [UInt8](repeating: 0, count: sector - StateHeader.bytes)
         flight.operations += [
             .write(file: spare, offset: 0, header.encoded() + rest), .sync(file: spare),
-            .rename(from: spare, to: segment.file), .syncFolder,
+            .rename(from: spare, to: segment.file), .syncDirectory,
         ]
         flight.segment = segment
         flight.end = sector
@@ -167,7 +167,9 @@ struct LogWriter {
                     offset += piece.count
                 }
                 pending.removeFirst()
-                (flight.frameBytes, flight.through, flight.end) = (needed, given, offset)
+                flight.frameBytes = needed
+                flight.through = given
+                flight.end = offset
                 return
             }
             frame.append(to: &bytes, seed: segment.seed)

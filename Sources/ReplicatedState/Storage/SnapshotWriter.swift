@@ -63,7 +63,7 @@ struct SnapshotWriter {
             unsyncedBytes = 0
         }
         if isLast {
-            flight += [.rename(from: file, to: StateFile.snapshot(through).name), .syncFolder]
+            flight += [.rename(from: file, to: StateFile.snapshot(through).name), .syncDirectory]
         }
         return flight
     }
@@ -79,7 +79,7 @@ struct SnapshotWriter {
         }
         switch flight.dropFirst(outcome.answers.count).first {
         // Whether the new name stands is unknown then; the next start finds out.
-        case .syncFolder?: return .crash(failure)
+        case .syncDirectory?: return .crash(failure)
         case .list?, .read?, .write?, .preallocate?, .sync?, .rename?, .remove?, nil:
             return failure.kind == .noSpace ? .failed(failure) : .crash(failure)
         }

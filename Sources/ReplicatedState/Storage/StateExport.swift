@@ -7,7 +7,7 @@
 //   before it; an end, whose sequence is the number of all frames before it. A stream without its end isn't
 //   whole, and nothing may follow it.
 //
-//   Sequences are the log's own. To import, an owner opens an empty folder, gives the chunks as a snapshot,
+//   Sequences are the log's own. To import, an owner opens an empty directory, gives the chunks as a snapshot,
 //   and appends the records, which get new ones.
 
 import Primitives

@@ -259,7 +259,8 @@ extension CRC32C {
         var (shifted, power, count): (UInt32, UInt32, Int) = (first, 1 << 23, secondCount)
         while count > 0 {
             if count & 1 == 1 { shifted = product(shifted, power) }
-            (power, count) = (product(power, power), count >> 1)
+            power = product(power, power)
+            count = count >> 1
         }
         return shifted ^ second
     }

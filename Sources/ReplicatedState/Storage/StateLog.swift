@@ -9,7 +9,7 @@
 //
 //   Segments are files of one size, with their place on the disk before they are needed, so that a commit
 //   changes no metadata. One spare is kept ready: it becomes the next segment by a header, a sync, a
-//   rename and a sync of the folder. Where no spare can be made the disk counts as full: ordinary records
+//   rename and a sync of the directory. Where no spare can be made the disk counts as full: ordinary records
 //   are refused, while what is left of the open segment takes those that free memory or end the process in
 //   order. It is tried again every second, and by itself the log takes records again.
 //
@@ -334,7 +334,8 @@ extension StateLog {
             let older = snapshotSequence
             snapshot = nil
             let hadOlder = snapshotBytes > 0 && older != through
-            (snapshotSequence, snapshotBytes) = (through, bytes)
+            snapshotSequence = through
+            snapshotBytes = bytes
             writer.bytesSinceSnapshot -= bytesAtSnapshot
             effects.append(.snapshotDone(through: through))
             compact(older: hadOlder ? [older] : [], &effects)
@@ -353,7 +354,7 @@ extension StateLog {
         let operations = older.map { .remove(file: StateFile.snapshot($0).name) } + segments
         guard !operations.isEmpty else { return }
         if recycles { isSpareAsked = true }
-        perform(operations + [.syncFolder], .compact(recycles: recycles), &effects)
+        perform(operations + [.syncDirectory], .compact(recycles: recycles), &effects)
     }
 
     private mutating func finishCompaction(
@@ -386,7 +387,7 @@ extension StateLog {
         perform(
             [
                 .write(file: file, offset: 0, header.encoded()), .sync(file: file),
-                .rename(from: file, to: StateFile.clean.name), .syncFolder,
+                .rename(from: file, to: StateFile.clean.name), .syncDirectory,
             ], .close, &effects)
     }
 }

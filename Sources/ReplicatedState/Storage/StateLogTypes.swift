@@ -7,7 +7,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
         /// Every record is durable before it is said to be; those that come meanwhile share the next sync.
         case always
         /// Records are written at once, and durable at most this much later.
-        case interval(MonotonicTime.Span)
+        case interval(MonotonicTime.Duration)
         /// Only what closes a segment, a snapshot or the log is made durable.
         case none
     }
@@ -202,7 +202,7 @@ struct StateSegment: Hashable {
     var file: String { StateFile.segment(number).name }
 }
 
-/// The names in a state's folder.
+/// The names in a state's directory.
 enum StateFile: Hashable {
     case segment(UInt64)
     case snapshot(UInt64)

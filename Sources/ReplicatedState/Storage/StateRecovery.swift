@@ -1,4 +1,4 @@
-// How a state's folder is read when it is opened.
+// How a state's directory is read when it is opened.
 //
 // Theory of operation
 //
@@ -114,7 +114,7 @@ struct StateRecovery {
     }
 }
 
-// MARK: - The folder
+// MARK: - The directory
 
 extension StateRecovery {
     private mutating func readHeaders(of answers: [DiskAnswer]) -> Next {
@@ -131,7 +131,7 @@ extension StateRecovery {
         return .perform(files.map { .read(file: $0.name, offset: 0, count: StateHeader.bytes) })
     }
 
-    /// Orders what the folder holds. Names are of equal length, so that their order is their numbers'.
+    /// Orders what the directory holds. Names are of equal length, so that their order is their numbers'.
     private mutating func sort(_ files: [StateFile], _ answers: [DiskAnswer]) -> StateLogRefusal? {
         var headers: [String: StateHeader] = [:]
         for (file, answer) in zip(files, answers) {
@@ -405,7 +405,7 @@ extension StateRecovery {
             DiskOperation.rename(from: $0, to: StateFile.damaged($0).name)
         }
         step = .finishing
-        return .perform(repairs + renames + [.syncFolder])
+        return .perform(repairs + renames + [.syncDirectory])
     }
 }
 

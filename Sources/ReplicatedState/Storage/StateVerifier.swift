@@ -1,4 +1,4 @@
-// Everything in a state's folder, read and reported, nothing changed: what `mesh state verify` says.
+// Everything in a state's directory, read and reported, nothing changed: what `mesh state verify` says.
 
 package struct StateReport: Hashable, Sendable {
     package struct File: Hashable, Sendable {
@@ -202,7 +202,7 @@ package struct StateVerifier {
     private func answer(_ operation: DiskOperation) throws(DiskFailure) -> DiskAnswer {
         switch operation {
         case .list, .read: try perform(operation)
-        case .write, .preallocate, .sync, .rename, .remove, .syncFolder: .done
+        case .write, .preallocate, .sync, .rename, .remove, .syncDirectory: .done
         }
     }
 }

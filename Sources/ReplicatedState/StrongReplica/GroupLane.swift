@@ -10,7 +10,7 @@
 //
 //   Each piece says where it stands in all that the lane has carried. Two sessions may lead to one replica, and what was on
 //   one that breaks is lost without a word: then the receiver drops the message that lacks a part, and the core, which asks
-//   again for what isn't answered, sends it anew. No message is ever put together across a gap.
+//   again for what isn't answered, sends it again. No message is ever put together across a gap.
 
 import Primitives
 
@@ -39,7 +39,8 @@ struct GroupLane {
     /// The receiver has all up to here.
     mutating func took(_ position: UInt64, at now: MonotonicTime) {
         guard position > taken, position <= sent else { return }
-        (taken, movedAt) = (position, now)
+        taken = position
+        movedAt = now
         guard let mark, mark.position <= position else { return }
         self.mark = nil
         if mark.sentAt + .milliseconds(50) > now {
@@ -55,7 +56,9 @@ struct GroupLane {
         if sent - taken >= window {
             // Nothing is said of what was lost.
             guard movedAt + Limits.groupLaneTimeout <= now else { return nil }
-            (taken, movedAt, mark) = (sent, now, nil)
+            taken = sent
+            movedAt = now
+            mark = nil
         }
         let end = min(message.count, offset + Limits.groupPartBytes)
         var piece: [UInt8] = [
@@ -96,7 +99,12 @@ struct GroupArrival {
     mutating func take(_ piece: [UInt8]) -> Outcome {
         guard piece.count >= 10 else { return .incomplete }
         let position = piece[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
-        if piece[1] & 2 != 0 { (bytes, isTorn) = ([], false) } else if position != next { isTorn = true }
+        if piece[1] & 2 != 0 {
+            bytes = []
+            isTorn = false
+        } else if position != next {
+            isTorn = true
+        }
         next = position &+ UInt64(piece.count - 10)
         if isTorn {
             bytes = []
@@ -104,7 +112,8 @@ struct GroupArrival {
             bytes += piece[10...]
         }
         guard bytes.count <= Limits.raftMessageBytesMaximum else {
-            (bytes, isTorn) = ([], true)
+            bytes = []
+            isTorn = true
             return .endless
         }
         guard piece[1] & 1 == 0, !isTorn else { return .incomplete }
@@ -128,5 +137,5 @@ extension Limits {
     /// What is on its way to one replica of large messages at most.
     static let groupWindowBytes = 1 << 20
     /// What nobody has acknowledged by then was lost, with a session that broke.
-    static let groupLaneTimeout = MonotonicTime.Span.seconds(10)
+    static let groupLaneTimeout = MonotonicTime.Duration.seconds(10)
 }

@@ -10,7 +10,10 @@ struct GroupRequest: Hashable, Sendable {
     var seen: UInt64
     var calls: [GroupCalls]
 
-    init(seen: UInt64, calls: [GroupCalls]) { (self.seen, self.calls) = (seen, calls) }
+    init(seen: UInt64, calls: [GroupCalls]) {
+        self.seen = seen
+        self.calls = calls
+    }
 
     /// Whether a transaction of it depends on what its client watched.
     var isWatching: Bool {
@@ -62,7 +65,10 @@ struct GroupChanges: Hashable, Sendable {
     var time: WallTime
     var mutations: [Mutation]
 
-    init(time: WallTime, mutations: [Mutation]) { (self.time, self.mutations) = (time, mutations) }
+    init(time: WallTime, mutations: [Mutation]) {
+        self.time = time
+        self.mutations = mutations
+    }
 
     func encoded() -> [UInt8] {
         var out = GroupChanges.head(time)

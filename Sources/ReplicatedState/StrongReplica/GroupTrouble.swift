@@ -19,9 +19,9 @@ package struct GroupTrouble: Hashable, Sendable {
         case leaderless
         /// No replica is there that has the state.
         case alone
-        /// Its folder is a copy or a backup, whose group doesn't know it, and nobody of that group is there.
+        /// Its directory is a copy or a backup, whose group doesn't know it, and nobody of that group is there.
         case copied
-        /// Its folder is older than what it has said to others.
+        /// Its directory is older than what it has said to others.
         case outdated
         /// Those that are there belong to another group of this workload.
         case divided
@@ -34,7 +34,9 @@ package struct GroupTrouble: Hashable, Sendable {
     package var fix: String
 
     package init(kind: Kind, text: String, fix: String) {
-        (self.kind, self.text, self.fix) = (kind, text, fix)
+        self.kind = kind
+        self.text = text
+        self.fix = fix
     }
 
     /// No command is answered meanwhile.
@@ -53,10 +55,13 @@ extension GroupTrouble {
 extension StrongReplica {
     /// Finds out what is wrong, and tells the owner when that changes.
     mutating func lookAtGroup(at now: Now) {
-        guard now.monotonic >= nextLook, let core else { return }
-        nextLook = now.monotonic + .seconds(1)
+        guard now.monotonic >= nextCheck, let core else { return }
+        nextCheck = now.monotonic + .seconds(1)
         let found = trouble(of: core)
-        if found?.kind != suspicion?.kind { (suspicion, suspectedAt) = (found, now.monotonic) }
+        if found?.kind != suspicion?.kind {
+            suspicion = found
+            suspectedAt = now.monotonic
+        }
         // An election takes a moment, and so does the way to others at the start.
         let isSure = found?.stops == true && suspectedAt + .seconds(3) <= now.monotonic
         // A state that answers again says so at once.
@@ -85,7 +90,7 @@ extension StrongReplica {
                 text:
                     "its directory is older than its messages to other replicas, as after a disk was restored",
                 fix:
-                    "end it, move \(settings.folder) away and start it again: it comes back with all that the "
+                    "end it, move \(settings.directory) away and start it again: it comes back with all that the "
                     + "others have")
         }
         guard core.leader == nil else { return isPair(core.members) ? .pair : nil }
@@ -100,7 +105,8 @@ extension StrongReplica {
                 kind: .divided,
                 text: "the state waits: the replicas that are there belong to another group, as after "
                     + "`mesh state recover`",
-                fix: "end this one, move \(settings.folder) away and start it again: it joins them, and has "
+                fix:
+                    "end this one, move \(settings.directory) away and start it again: it joins them, and has "
                     + "what they have")
         }
         if members.voters.isEmpty || settings.core.isWitness && !hasOthers {
@@ -142,7 +148,8 @@ extension StrongReplica {
             refuse(callers, trouble)
         }
         for (_, readers) in reading.sorted(by: { $0.key < $1.key }) { refuse(readers, trouble) }
-        (asked, reading) = ([:], [:])
+        asked = [:]
+        reading = [:]
     }
 
     private mutating func refuse(_ clients: [ClientID], _ trouble: GroupTrouble) {
@@ -163,5 +170,5 @@ extension StrongReplica {
 
 extension Limits {
     /// What is wrong for so long is told at the terminal, and no client waits for what can't come.
-    static let groupTroubleTimeout = MonotonicTime.Span.seconds(10)
+    static let groupTroubleTimeout = MonotonicTime.Duration.seconds(10)
 }

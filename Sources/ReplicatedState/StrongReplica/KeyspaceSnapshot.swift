@@ -1,4 +1,4 @@
-// A whole keyspace as mutations that make it anew.
+// A whole keyspace as mutations that make it again.
 
 import Primitives
 
@@ -12,7 +12,8 @@ extension Keyspace {
             size += mutation.valueBytes
             if size >= bytes {
                 take(piece)
-                (piece, size) = ([], 0)
+                piece = []
+                size = 0
             }
         }
         for (number, database) in databases.enumerated() {

@@ -25,7 +25,7 @@ extension StateContents {
     ///   - group: of a strong state, which begins with this replica alone.
     ///   - seed: random, for the hash of the keys.
     ///   - hasUsers: false leaves out the users of ACL SETUSER.
-    /// - Throws: Why what is kept here can't be read.
+    /// - Throws: Why what is stored here can't be read.
     package func begun(
         as kind: Kind, name: [UInt8], files: StateGroup, group: UInt64, at now: Now, seed: UInt64,
         hasUsers: Bool = true

@@ -14,7 +14,7 @@ final class GroupFacts {
     var log: StateLogStatus?
     var refused = 0
     /// Replicas with another consistency, which were told of.
-    var strangers: Set<InstanceID> = []
+    var mismatchedPeers: Set<InstanceID> = []
     /// BGSAVE, during this turn.
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
@@ -60,7 +60,9 @@ extension StrongReplica {
     private mutating func noteFacts() {
         guard areFactsOld, let core else { return }
         areFactsOld = false
-        (facts.own, facts.group, facts.term) = (core.id, core.hardState.group, core.hardState.currentTerm)
+        facts.own = core.id
+        facts.group = core.hardState.group
+        facts.term = core.hardState.currentTerm
         facts.members = core.members
         facts.connected = peers.compactMap(\.node).sorted()
         (facts.last, facts.commit, facts.position) = (core.last.index, core.commitIndex, position)

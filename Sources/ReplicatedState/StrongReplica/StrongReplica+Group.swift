@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   Each session begins with a greeting, which names the group and the replica. One that belongs to no group yet joins
-//   that of whoever greets it; the leader takes it in as a learner, and it votes once it has caught up. A replica of
+//   Each session begins with a hello, which names the group and the replica. One that belongs to no group yet joins
+//   that of a replica that sends it a hello; the leader takes it in as a learner, and it votes once it has caught up. A replica of
 //   another group, or one whose disk is older than what it has said, is told so and not listened to.
 
 import Primitives
@@ -11,7 +11,7 @@ import Primitives
 /// Another replica, as far as it can be spoken to.
 struct StrongPeer {
     let instance: InstanceID
-    /// Nil: it hasn't greeted, or isn't listened to.
+    /// Nil: it hasn't sent a hello, or isn't listened to.
     var node: RaftNodeID?
     /// Of a message that hasn't come to its end.
     var arriving: [UInt8] = []
@@ -32,7 +32,7 @@ struct StrongPeer {
 }
 
 /// The first that two replicas say to each other.
-struct GroupGreeting: Hashable {
+struct GroupHello: Hashable {
     static let version: UInt8 = 1
 
     /// 0: it belongs to none.
@@ -40,7 +40,7 @@ struct GroupGreeting: Hashable {
     var node: RaftNodeID
     /// How often it was started.
     var incarnation: UInt64
-    /// What the greeted one was known to have been started already; 0: not at all.
+    /// What the receiver was known to have been started already; 0: not at all.
     var known: UInt64
     /// It runs beside others, maybe for a moment only.
     var isGuest = false
@@ -55,7 +55,7 @@ struct GroupGreeting: Hashable {
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.byte(GroupGreeting.version)
+        out.byte(GroupHello.version)
         out.byte((isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0) | (readsSummaries ? 64 : 0))
         out.fixed(group)
         out.fixed(node.number)
@@ -70,7 +70,9 @@ struct GroupGreeting: Hashable {
         var reader = CompactReader(bytes)
         _ = try reader.byte()
         let flags = try reader.byte()
-        (isGuest, isWitness, takesPieces) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+        isGuest = flags & 1 != 0
+        isWitness = flags & 2 != 0
+        takesPieces = flags & 4 != 0
         readsSummaries = flags & 64 != 0
         group = try reader.fixed()
         node = RaftNodeID(try reader.fixed())
@@ -83,8 +85,12 @@ struct GroupGreeting: Hashable {
         group: UInt64, node: RaftNodeID, incarnation: UInt64, known: UInt64 = 0, isGuest: Bool = false,
         isWitness: Bool = false
     ) {
-        (self.group, self.node, self.incarnation) = (group, node, incarnation)
-        (self.known, self.isGuest, self.isWitness) = (known, isGuest, isWitness)
+        self.group = group
+        self.node = node
+        self.incarnation = incarnation
+        self.known = known
+        self.isGuest = isGuest
+        self.isWitness = isWitness
     }
 }
 
@@ -95,7 +101,7 @@ extension StrongReplica {
         peers.removeAll { $0.instance == instance }
         peers.append(StrongPeer(instance: instance))
         arePeersNew = true
-        greet(instance)
+        sendHello(instance)
         take(&out)
     }
 
@@ -111,76 +117,77 @@ extension StrongReplica {
     }
 
     /// Those that came while the log was being read.
-    mutating func greetEarly(at now: Now) { for peer in peers { greet(peer.instance) } }
+    mutating func sendHelloEarly(at now: Now) { for peer in peers { sendHello(peer.instance) } }
 
-    private mutating func greet(_ instance: InstanceID, known: UInt64 = 0) {
+    private mutating func sendHello(_ instance: InstanceID, known: UInt64 = 0) {
         guard let core else { return }
-        var greeting = GroupGreeting(
+        var hello = GroupHello(
             group: core.hardState.group, node: core.id, incarnation: core.hardState.incarnation, known: known,
             isGuest: settings.isGuest, isWitness: settings.core.isWitness)
-        greeting.events = greetedEvents.rawValue
-        effects.append(.send([Message.greeting] + greeting.encoded(), to: instance))
+        hello.events = announcedEvents.rawValue
+        effects.append(.send([Message.hello] + hello.encoded(), to: instance))
     }
 
-    mutating func take(_ greeting: GroupGreeting, from peerIndex: Int, at now: Now) {
+    mutating func take(_ hello: GroupHello, from peerIndex: Int, at now: Now) {
         guard let core, !isOutdated else { return }
         let instance = peers[peerIndex].instance
-        if greeting.node == core.id {
+        if hello.node == core.id {
             return refuse(
                 peerIndex, "it goes by this replica's name: one of their directories is a copy of the other's"
             )
         }
-        if greeting.group != 0, core.hardState.group != 0, greeting.group != core.hardState.group {
+        if hello.group != 0, core.hardState.group != 0, hello.group != core.hardState.group {
             peers[peerIndex].isForeign = true
             return refuse(
                 peerIndex,
-                "it belongs to another group of this workload (\(hexadecimal(greeting.group)), here "
+                "it belongs to another group of this workload (\(hexadecimal(hello.group)), here "
                     + "\(hexadecimal(core.hardState.group))): export the state of one, move its directory away and start it again"
             )
         }
-        guard greeting.known <= core.hardState.incarnation else {
+        guard hello.known <= core.hardState.incarnation else {
             // What it has promised is forgotten: it must not say anything any more.
             isOutdated = true
             for peerIndex in peers.indices { peers[peerIndex].node = nil }
-            nextLook = now.monotonic
+            nextCheck = now.monotonic
             return
         }
-        if let known = incarnations[greeting.node], greeting.incarnation < known {
-            greet(instance, known: known)
+        if let known = incarnations[hello.node], hello.incarnation < known {
+            sendHello(instance, known: known)
             return refuse(peerIndex, "its directory is older than its earlier messages")
         }
         // Its state may have been started again behind a session whose end wasn't seen here.
         let isRestarted =
-            incarnations.updateValue(greeting.incarnation, forKey: greeting.node) != greeting.incarnation
-        if greeting.isGuest {
-            self.core?.holdBack(greeting.node, until: now.monotonic + Limits.groupGuestTimeout)
+            incarnations.updateValue(hello.incarnation, forKey: hello.node) != hello.incarnation
+        if hello.isGuest {
+            self.core?.holdBack(hello.node, until: now.monotonic + Limits.groupGuestTimeout)
         }
         let isNew = peers[peerIndex].node == nil || isRestarted
-        peers[peerIndex].node = greeting.node
-        (peers[peerIndex].isGuest, peers[peerIndex].isWitness) = (greeting.isGuest, greeting.isWitness)
-        peers[peerIndex].takesPieces = greeting.takesPieces
-        peers[peerIndex].events = KeyEventClasses(rawValue: greeting.events ?? 0)
-        older.removeAll { $0 == greeting.node }
-        if greeting.events == nil, !greeting.isWitness { older.append(greeting.node) }
-        summaries.readers.remove(greeting.node)
-        if greeting.readsSummaries { summaries.readers.insert(greeting.node) }
+        peers[peerIndex].node = hello.node
+        peers[peerIndex].isGuest = hello.isGuest
+        peers[peerIndex].isWitness = hello.isWitness
+        peers[peerIndex].takesPieces = hello.takesPieces
+        peers[peerIndex].events = KeyEventClasses(rawValue: hello.events ?? 0)
+        older.removeAll { $0 == hello.node }
+        if hello.events == nil, !hello.isWitness { older.append(hello.node) }
+        summaries.readers.remove(hello.node)
+        if hello.readsSummaries { summaries.readers.insert(hello.node) }
         arePeersNew = true
-        if core.hardState.group == 0, greeting.group != 0 {
-            self.core?.join(greeting.group)
+        if core.hardState.group == 0, hello.group != 0 {
+            self.core?.join(hello.group)
             effects.append(
-                .log(.notice, "this replica joins the state's group \(hexadecimal(greeting.group))"))
-            for peer in peers { greet(peer.instance) }
+                .log(.notice, "this replica joins the state's group \(hexadecimal(hello.group))"))
+            for peer in peers { sendHello(peer.instance) }
         } else if isNew {
-            greet(instance)
+            sendHello(instance)
         }
-        self.core?.peerConnected(greeting.node, at: now.monotonic)
+        self.core?.peerConnected(hello.node, at: now.monotonic)
     }
 
     /// Tells the others when a client has changed which events this replica publishes.
-    mutating func greetAgain() {
-        guard server.keyspace.settings.events != greetedEvents else { return }
-        greetedEvents = server.keyspace.settings.events
-        for peer in peers { greet(peer.instance) }
+    mutating func sendHelloAgain() {
+        guard server.keyspace.settings.events != announcedEvents else { return }
+        announcedEvents = server.keyspace.settings.events
+        for peer in peers { sendHello(peer.instance) }
     }
 
     /// Before the leader runs a request: what the others want of it, and what they can't take.
@@ -193,7 +200,8 @@ extension StrongReplica {
         where core?.members.all.contains(node) == true || peers.contains(where: { $0.node == node }) {
             hasOlder = true
         }
-        (server.keyspace.strong.wantedEvents, server.keyspace.strong.hasOlder) = (events, hasOlder)
+        server.keyspace.strong.wantedEvents = events
+        server.keyspace.strong.hasOlder = hasOlder
     }
 
     private func hexadecimal(_ number: UInt64) -> String { String(number, radix: 16) }
@@ -230,9 +238,9 @@ extension StrongReplica {
 
 extension Limits {
     /// A replica that was started beside others, as tools are, votes after this.
-    static let groupGuestTimeout = MonotonicTime.Span.seconds(3)
+    static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
     /// Entries that one message of the core gathers, and a piece of a snapshot.
     static let groupBatchBytes = 256 << 10
     /// Some syncs of a quick disk.
-    static let groupSparingSpan = MonotonicTime.Span.milliseconds(3)
+    static let groupDeferralDelay = MonotonicTime.Duration.milliseconds(3)
 }

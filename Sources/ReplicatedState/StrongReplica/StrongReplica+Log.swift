@@ -90,7 +90,8 @@ extension StrongReplica {
         case .saveWanted: isSaveWanted = true
         case .saved(let index):
             core?.compact(through: index)
-            (summaries.saved, summaries.isSaving) = (index, false)
+            summaries.saved = index
+            summaries.isSaving = false
             facts.lastSnapshot = now.wall
         case .installed:
             guard let snapshot = installing else { return }
@@ -125,7 +126,7 @@ extension StrongReplica {
             group: settings.founds ?? 0, at: now.monotonic, randomState: settings.seed)
         phase = .serving
         effects.append(.ready)
-        greetEarly(at: now)
+        sendHelloEarly(at: now)
     }
 
     /// Takes a snapshot in place of all that is in the keyspace. False: it can't be read.
@@ -146,7 +147,10 @@ extension StrongReplica {
 
     /// Hands out what is asked for, once the keyspace has what is committed and nothing else.
     mutating func makeSnapshots(at now: Now) -> Bool {
-        if facts.wantsSnapshot { (facts.wantsSnapshot, isSaveWanted) = (false, true) }
+        if facts.wantsSnapshot {
+            facts.wantsSnapshot = false
+            isSaveWanted = true
+        }
         guard isSaveWanted || isSnapshotWanted || !waiting.isEmpty else { return false }
         guard let core, core.commitIndex == position, installing == nil, !hasDiverged else { return false }
         if isSaveWanted || isSnapshotWanted {
@@ -154,7 +158,8 @@ extension StrongReplica {
             let state = GroupChanges.snapshot(of: server.keyspace, at: time)
             if isSaveWanted { storage.save(core.persistentState(state: state)) }
             if isSnapshotWanted { self.core?.provideSnapshot(state: state) }
-            (isSaveWanted, isSnapshotWanted) = (false, false)
+            isSaveWanted = false
+            isSnapshotWanted = false
         }
         let requests = waiting
         waiting = []
@@ -194,7 +199,9 @@ extension StrongReplica {
     private mutating func reopened(_ persistentState: PersistentState, at now: Now) {
         guard let core, load(persistentState.snapshot, at: now) else { return }
         catchUp(to: core.isLeader ? core.last.index : core.commitIndex, at: now)
-        (hasDiverged, isReplaced, phase) = (false, false, .serving)
+        hasDiverged = false
+        isReplaced = false
+        phase = .serving
         let records = lateRecords
         lateRecords = []
         for record in records { carryOut(.persist(record), at: now) }

@@ -11,7 +11,7 @@ import Primitives
 extension StrongReplica {
     /// What a message says first. 2 is `StateReplica.Message.published`.
     enum Message {
-        static let greeting: UInt8 = 3
+        static let hello: UInt8 = 3
         /// A part of the core's messages: 0, or 1 where more follows; the group's time in 8 bytes; the part.
         static let part: UInt8 = 4
         /// A replica is about to end; and the leader's answer, that the others do without it.
@@ -33,11 +33,11 @@ extension StrongReplica {
             let peerIndex = peers.firstIndex(where: { $0.instance == instance })
         else { return }
         // While the log is read again nothing is heard but who there is.
-        guard isServing || kind == Message.greeting else { return }
+        guard isServing || kind == Message.hello else { return }
         switch kind {
-        case Message.greeting:
-            if let greeting = try? GroupGreeting(encoded: Array(message.dropFirst())) {
-                take(greeting, from: peerIndex, at: now)
+        case Message.hello:
+            if let hello = try? GroupHello(encoded: Array(message.dropFirst())) {
+                take(hello, from: peerIndex, at: now)
             }
         case Message.part: take(part: message, from: peerIndex, at: now)
         case Message.piece: take(piece: message, from: peerIndex, at: now)
@@ -48,7 +48,7 @@ extension StrongReplica {
         case Message.leaving: takeLeaving(from: peerIndex, at: now)
         case StateReplica.Message.published: server.publish(message: message.dropFirst())
         case StateReplica.Message.gossip:
-            if peers[peerIndex].node == nil, facts.strangers.insert(instance).inserted {
+            if peers[peerIndex].node == nil, facts.mismatchedPeers.insert(instance).inserted {
                 effects.append(
                     .log(
                         .error,
@@ -155,7 +155,8 @@ extension StrongReplica {
         for message in messages {
             if size + message.count > Limits.groupPartBytes, !small.isEmpty {
                 effects.append(.send(StrongReplica.part(small, hasMore: false, at: time), to: instance))
-                (small, size) = ([], 0)
+                small = []
+                size = 0
             }
             var rest = message[...]
             while rest.count > Limits.groupPartBytes {

@@ -20,7 +20,9 @@ extension StrongReplica {
                 let size = asked.calls.reduce(16) { $0 + $1.bytes }
                 if bytes + size > Limits.groupRequestBytesMaximum, !calls.isEmpty {
                     submit(calls, callers)
-                    (calls, callers, bytes) = ([], [], 0)
+                    calls = []
+                    callers = []
+                    bytes = 0
                 }
                 callers.append(client)
                 calls.append(asked)
@@ -133,7 +135,7 @@ extension StrongReplica {
         }
         // A key is gone in the millisecond after its last.
         let left = UInt64(clamping: end &+ 1 &- clock.now(now).wall.milliseconds)
-        return now.monotonic + .milliseconds(min(left, UInt64(Limits.stateExpiryLookSpan.milliseconds)))
+        return now.monotonic + .milliseconds(min(left, UInt64(Limits.stateExpiryCheckInterval.milliseconds)))
     }
 }
 

@@ -6,7 +6,7 @@
 import Primitives
 
 struct SummaryFacts {
-    /// Replicas whose last greeting said that they read summaries.
+    /// Replicas whose last hello said that they read summaries.
     var readers: Set<RaftNodeID> = []
     /// The last entry with a summary, and the last entry of the newest snapshot since the start.
     var last: UInt64 = 0
@@ -41,7 +41,8 @@ extension StrongReplica {
         if summaries.saved >= summaries.last {
             core?.compact(through: summaries.last, keepsEntries: false)
         } else if !summaries.isSaving {
-            (summaries.isSaving, isSaveWanted) = (true, true)
+            summaries.isSaving = true
+            isSaveWanted = true
         }
         return true
     }

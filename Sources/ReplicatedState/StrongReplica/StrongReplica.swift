@@ -26,11 +26,11 @@ package struct StrongReplica {
     package typealias Effect = StateReplica.Effect
 
     package struct Settings: Sendable {
-        /// What names this replica for good: its folder's, 16 random bytes.
+        /// What names this replica permanently: its directory's, 16 random bytes.
         package var name: [UInt8]
         /// Of the files: the workload's, and another than an eventual state's.
         package var files: StateGroup
-        /// The group that this replica is to begin, where its folder is empty; nil: it waits for one that is there.
+        /// The group that this replica is to begin, where its directory is empty; nil: it waits for one that is there.
         package var founds: UInt64?
         package var server: StateConfiguration
         /// How the group keeps time, and how many of it vote.
@@ -44,7 +44,7 @@ package struct StrongReplica {
         package var otherFiles: StateGroup?
         /// As `mesh state` takes it, and where its files are: for what a person is told.
         package var workload = "NAME"
-        package var folder = "the directory"
+        package var directory = "the directory"
 
         package init(
             name: [UInt8], files: StateGroup, founds: UInt64?, server: StateConfiguration, voters: Int,
@@ -59,7 +59,8 @@ package struct StrongReplica {
             core = RaftConfiguration(
                 id: StrongReplica.node(named: name), heartbeatInterval: .milliseconds(200),
                 electionTimeout: .seconds(1),
-                votersMaximum: voters, batchBytes: Limits.groupBatchBytes, deferral: Limits.groupSparingSpan)
+                votersMaximum: voters, batchBytes: Limits.groupBatchBytes, deferral: Limits.groupDeferralDelay
+            )
         }
     }
 
@@ -98,10 +99,10 @@ package struct StrongReplica {
     var leavers: [RaftNodeID] = []
     /// How often other replicas were started, as they have said.
     var incarnations: [RaftNodeID: UInt64] = [:]
-    /// Those that last greeted as release 0.1.0.
+    /// Those that last sent a hello as release 0.1.0.
     var older: [RaftNodeID] = []
     /// The keyspace events that the others know this replica to publish.
-    var greetedEvents: KeyEventClasses = []
+    var announcedEvents: KeyEventClasses = []
     var installing: RaftSnapshot?
     var summaries = SummaryFacts()
     var isSaveWanted = false
@@ -121,14 +122,14 @@ package struct StrongReplica {
     var suspicion: GroupTrouble?
     var suspectedAt = MonotonicTime(nanoseconds: 0)
     var toldTrouble: GroupTrouble.Kind?
-    var nextLook = MonotonicTime(nanoseconds: 0)
+    var nextCheck = MonotonicTime(nanoseconds: 0)
     /// The disk has forgotten what this replica has said.
     var isOutdated = false
     /// What others hear while this replica's thread is busy, as the owner last got it, and what it was made of.
-    var pulse: GroupPulse?
+    var pulse: GroupKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
-    var pulseGiven: ((GroupPulse?) -> Void)?
+    var pulseGiven: ((GroupKeepalive?) -> Void)?
     /// The last turn, and whether it came much later than the one before.
     var lastTurn: MonotonicTime?
     var wasLate = false
@@ -198,7 +199,7 @@ package struct StrongReplica {
             }
             // Not with the deadline, which a follower's leader puts off again and again.
             lookAtGroup(at: now)
-            greetAgain()
+            sendHelloAgain()
             ask(at: now)
             endKeys(at: now)
             release(at: now)
@@ -220,7 +221,7 @@ package struct StrongReplica {
         guard isServing else { return storage.nextDeadline }
         var next = MonotonicTime?.earlier(server.nextDeadline, core?.nextDeadline)
         next = .earlier(next, storage.nextDeadline)
-        if core?.leader == nil || trouble != nil { next = .earlier(next, nextLook) }
+        if core?.leader == nil || trouble != nil { next = .earlier(next, nextCheck) }
         return .earlier(next, nextEnd(at: now))
     }
 

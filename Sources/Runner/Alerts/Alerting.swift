@@ -60,7 +60,8 @@ struct Alerting {
     }
 
     private mutating func follow(_ new: AlertSettings) {
-        (settings, isUnshared) = (new, true)
+        settings = new
+        isUnshared = true
         // A corrected password is tried at once.
         channels = channels.filter { $0.value.running != nil }
         status.failures = [:]
@@ -78,7 +79,7 @@ struct Alerting {
     /// On a full disk both stay in memory, and are tried again in the next round.
     mutating func save() {
         status.settingsTime = settings.time
-        guard isUnsaved || status != saved, (try? makeOwnDirectory(paths.alertsFolder)) != nil else {
+        guard isUnsaved || status != saved, (try? makeOwnDirectory(paths.alertsDirectory)) != nil else {
             return
         }
         if isUnsaved, (try? FileBytes.replace(paths.alertSettingsFile, with: settings.encoded())) != nil {

@@ -10,7 +10,7 @@ struct DomainReports {
     private(set) var heard: [String: HostReport] = [:]
     /// Hosts of which any heartbeat has come.
     private(set) var beating: Set<String> = []
-    /// The store is being read anew.
+    /// The store is being read again.
     var hasEntered = false
     private var inbox: [(key: String, value: [UInt8])] = []
 

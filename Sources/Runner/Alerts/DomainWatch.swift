@@ -27,29 +27,33 @@ struct DomainWatch {
     mutating func look(
         _ placing: Placing, _ managers: DomainManagerKeys, open incidents: [Incident], at now: MonotonicTime
     ) -> AlertLedger.View? {
-        let hasSlept = lookedAt.map { now - $0 > Limits.hostSilenceSpan } ?? false
+        let hasSlept = lookedAt.map { now - $0 > Limits.hostSilenceTimeout } ?? false
         lookedAt = now
         guard placing.isHeard(at: now) else {
-            (awakeSince, silentSince, isSettled) = (nil, [:], false)
+            awakeSince = nil
+            silentSince = [:]
+            isSettled = false
             return nil
         }
-        if hasSlept { resumesAt = now + Limits.hostSilenceSpan }
+        if hasSlept { resumesAt = now + Limits.hostSilenceTimeout }
         let since = awakeSince ?? now
         awakeSince = since
         var view = AlertLedger.View(host: placing.host)
         view.living[placing.host] = placing.placer.hostStatus.begun
         var (isComplete, silent) = (true, [String: MonotonicTime]())
         for hostStatus in placing.placer.others.sorted(by: { $0.host < $1.host }) {
-            let (host, isHeard) = (hostStatus.host, placing.reports.beating.contains(hostStatus.host))
+            let host = hostStatus.host
+            let isHeard = placing.reports.beating.contains(hostStatus.host)
             isComplete = isComplete && isHeard
             if isHeard, placing.placer.isAlive(host, at: now) {
                 view.living[host] = hostStatus.begun
                 view.troubles += placing.reports.heard[host]?.troubles ?? troubles(of: hostStatus, at: now)
                 continue
             }
-            (view.silent[host], silent[host]) = (hostStatus.begun, silentSince[host] ?? now)
+            view.silent[host] = hostStatus.begun
+            silent[host] = silentSince[host] ?? now
             let loss = DomainWatch.loss(of: hostStatus)
-            if now - (silent[host] ?? now) >= DomainWatch.patience(with: hostStatus, isHeard: isHeard) {
+            if now - (silent[host] ?? now) >= DomainWatch.timeout(with: hostStatus, isHeard: isHeard) {
                 view.troubles.append(loss)
             } else {
                 view.unknown.insert(loss.key)
@@ -61,17 +65,18 @@ struct DomainWatch {
         let isAwaiting = awaitsHeartbeat(view, managers, at: now)
         isSettled =
             hasAllRecords(view, placing, managers, at: now) && !isAwaiting && resumesAt <= now
-            && (isComplete || now - since >= Limits.returnSpan)
+            && (isComplete || now - since >= Limits.returnDuration)
         return view
     }
 
     /// A short cut is no loss. A host that has handed its work over, or wasn't heard since this one began, may be booting.
-    private static func patience(with hostStatus: HostStatus, isHeard: Bool) -> MonotonicTime.Span {
-        hostStatus.duty == .drained ? Limits.rebootSpan : isHeard ? Limits.lossSpan : Limits.bootSpan
+    private static func timeout(with hostStatus: HostStatus, isHeard: Bool) -> MonotonicTime.Duration {
+        hostStatus.duty == .drained
+            ? Limits.rebootDuration : isHeard ? Limits.lossDuration : Limits.bootDuration
     }
 
     private static func loss(of hostStatus: HostStatus) -> Trouble {
-        let names = Set(hostStatus.claims.keys.map(\.workload)).filter { !$0.isMeshOwn }.sorted().map(
+        let names = Set(hostStatus.assignments.keys.map(\.workload)).filter { !$0.isMeshOwn }.sorted().map(
             \.description)
         let work = names.isEmpty ? "it ran no workload" : "it ran \(names.joined(separator: ", "))"
         return Trouble(.hostLost, on: hostStatus.host, "it doesn't answer; \(work)")
@@ -83,12 +88,12 @@ struct DomainWatch {
         for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
             inferred[Trouble(.restarting, "\(name)", on: hostStatus.host, "ends again and again")] = now
         }
-        inferred = inferred.filter { now - $0.value < Limits.calmSpan * 5 }
+        inferred = inferred.filter { now - $0.value < Limits.calmDuration * 5 }
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
     }
 
     /// After a cut a manager's record may come before its heartbeat. Until that comes, the two hosts would take the duties from
-    /// each other again and again, and each would tell anew of the other's loss.
+    /// each other again and again, and each would tell again of the other's loss.
     private mutating func awaitsHeartbeat(
         _ view: AlertLedger.View, _ managers: DomainManagerKeys, at now: MonotonicTime
     ) -> Bool {
@@ -97,7 +102,7 @@ struct DomainWatch {
             let cameAt = known?.number == record.revision ? known?.cameAt : now
             revisions[host] = (record.revision, view.silent[host] == nil ? nil : cameAt)
         }
-        return revisions.values.contains { $0.cameAt.map { now - $0 < Limits.hostSilenceSpan } == true }
+        return revisions.values.contains { $0.cameAt.map { now - $0 < Limits.hostSilenceTimeout } == true }
     }
 
     /// The troubles of a silent host go on. That of a service of the domain is over only once an instance serves: it may be on
@@ -108,7 +113,7 @@ struct DomainWatch {
         }
         let isProved = placing.placer.allHosts.contains { hostStatus in
             view.living[hostStatus.host] != nil
-                && hostStatus.claims.contains {
+                && hostStatus.assignments.contains {
                     $0.key.workload == name && [.ready, .completed].contains($0.value.standing)
                         && !$0.value.isOnTrial
                 }
@@ -127,14 +132,14 @@ struct DomainWatch {
         }
         behindSince = behind
         // No host can silence the others by a record that never comes.
-        return behind.values.allSatisfy { now - $0 >= Limits.returnSpan }
+        return behind.values.allSatisfy { now - $0 >= Limits.returnDuration }
     }
 }
 
 extension Limits {
     /// A host that is taken for dead is told as lost after so long: as a rule, after a shutdown or a drain, and where this host
     /// hasn't heard it since its own start.
-    static let lossSpan = MonotonicTime.Span.milliseconds(1_500)
-    static let rebootSpan = MonotonicTime.Span.seconds(300)
-    static let bootSpan = MonotonicTime.Span.seconds(30)
+    static let lossDuration = MonotonicTime.Duration.milliseconds(1_500)
+    static let rebootDuration = MonotonicTime.Duration.seconds(300)
+    static let bootDuration = MonotonicTime.Duration.seconds(30)
 }

@@ -14,7 +14,8 @@ struct HostTroubles {
 
     /// - Parameter known: those that the former runner had found.
     init(_ paths: MeshPaths, known: [Trouble]) {
-        (self.paths, services) = (paths, ServiceTroubles(known))
+        self.paths = paths
+        services = ServiceTroubles(known)
         others = known.filter { !$0.kind.isOfService && $0.kind != .hostLost }
     }
 
@@ -26,7 +27,8 @@ struct HostTroubles {
     ) -> [(trouble: Trouble, isOver: Bool)] {
         let found = room(host, at: now) + backups(host, placings) + certificates(host, placings)
         // A trouble keeps the figures of its beginning.
-        let (former, keys) = (others, Set(found.map(\.key)))
+        let former = others
+        let keys = Set(found.map(\.key))
         others = found.map { trouble in former.first { $0.key == trouble.key } ?? trouble }
         return others.filter { !former.contains($0) }.map { ($0, false) }
             + former.filter { !keys.contains($0.key) }.map { ($0, true) }
@@ -56,7 +58,7 @@ struct HostTroubles {
         var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, WallTime.current())
         for placing in placings {
             for work in placing.works.values where placing.scope == .host || work.home == host {
-                guard let settings = work.place.data.backup, let order = placing.order(of: work.workload)
+                guard let settings = work.placement.data.backup, let order = placing.order(of: work.workload)
                 else { continue }
                 if facts == nil {
                     var surveyed = HostPlacer.Facts()
@@ -80,14 +82,14 @@ struct HostTroubles {
         var (found, now) = ([Trouble](), WallTime.current())
         guard let issuer = Placing.issuerCertificate(paths) else { return [] }
         // A node that has just been started renews its own first.
-        if CertificateLife(of: issuer).isAlarming(at: now),
-            placings.contains(where: { !$0.placer.hostStatus.claims.isEmpty })
+        if CertificateLifetime(of: issuer).isAlarming(at: now),
+            placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {
             let text = "it ends at \(issuer.notAfter.rfc3339), and wasn't renewed in time"
             found.append(Trouble(.certificate, "host \(host)", on: host, text))
         }
         if let root = (try? placings[0].trust.current())?.bundle.roots.map(\.notAfter).max(),
-            root < now + Limits.certificateWarningSpan
+            root < now + Limits.certificateWarningDuration
         {
             found.append(Trouble(.certificate, "the domain's root", on: host, "it ends at \(root.rfc3339)"))
         }
@@ -118,17 +120,18 @@ extension VolumeRecord.Backups {
 }
 
 extension PressureWatch.Reading {
-    /// The disk is that of the state folder, which has the images, logs and volumes.
+    /// The disk is that of the state directory, which has the images, logs and volumes.
     init(of paths: MeshPaths) {
         let usage = HostUsage(diskOf: paths.state)
         self.init()
-        (diskFree, diskTotal) = (usage.diskFree, usage.diskTotal)
+        diskFree = usage.diskFree
+        diskTotal = usage.diskTotal
         read(memory: usage.memory, stalls: usage.stalls)
     }
 }
 
 extension Limits {
     /// A backup that isn't done so long after its time is late.
-    static let backupDelayMaximum = MonotonicTime.Span.seconds(3_600)
-    static let certificateWarningSpan = MonotonicTime.Span.seconds(14 * 86_400)
+    static let backupDelayMaximum = MonotonicTime.Duration.seconds(3_600)
+    static let certificateWarningDuration = MonotonicTime.Duration.seconds(14 * 86_400)
 }

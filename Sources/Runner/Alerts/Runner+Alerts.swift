@@ -30,7 +30,10 @@ extension Runner {
         takeDeliveries(view, at: now)
         if isManager, alerting.isOn || !before.incidents.isEmpty, placing == nil || alerting.view.isSettled {
             var reviewed = view
-            if !alerting.isOn { (reviewed.troubles, reviewed.unknown) = ([], []) }
+            if !alerting.isOn {
+                reviewed.troubles = []
+                reviewed.unknown = []
+            }
             alerting.status.ledger.review(reviewed, for: alerting.settings.receivers, at: WallTime.current())
             for receiver in alerting.settings.receivers { deliver(to: receiver, view, at: now) }
         }
@@ -41,14 +44,16 @@ extension Runner {
         let managers = view.managers.filter { $0 != view.host || isManager }
         let time = alerting.settings.time
         let behind = managers.filter { $0 != view.host && isManager && alerting.settingsTimes[$0] != time }
-        (alerting.status.senders, alerting.status.behind) = (managers.filter { !behind.contains($0) }, behind)
+        alerting.status.senders = managers.filter { !behind.contains($0) }
+        alerting.status.behind = behind
         alerting.status.troubles = view.troubles
     }
 
     func shareAlerts(_ placing: Placing) {
         guard alerting.isUnshared, let key = history.managers.own else { return }
         let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
-        (alerting.isUnshared, alerting.status.revision) = (false, revision)
+        alerting.isUnshared = false
+        alerting.status.revision = revision
         let record = ManagerRecord.signed(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
             for: history.managers.readers, seed: Sealer.random())
@@ -65,11 +70,12 @@ extension Runner {
         else { return }
         // When the receiver is back, so may be the hosts that this one has missed.
         message.isProbe =
-            channel.wasUnreachable && message.incident.doubtedLife != nil && message.incident.end == nil
+            channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
+            && message.incident.end == nil
         let variables = [
             "PATH=/usr/local/bin:/usr/bin:/bin", "\(AlertMessage.variable)=\(message.encoded().hex)",
         ]
-        if let process = launch.run(mesh: [AlertMessage.verb], with: variables) {
+        if let process = launch.run(mesh: [AlertMessage.subcommand], with: variables) {
             channel.running = (process, message)
             let pidfd = mesh_pidfd_open(process)
             if pidfd >= 0 { watch(pidfd, as: .delivery(pidfd: pidfd)) }
@@ -91,13 +97,16 @@ extension Runner {
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
                     record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
                 }
-                (channel.failures, channel.wasUnreachable) = (channel.failures + 1, failure == .unreachable)
+                channel.failures = channel.failures + 1
+                channel.wasUnreachable = failure == .unreachable
                 channel.waitsUntil = now + min(.seconds(channel.failures), Limits.alertPauseMaximum)
                 alerting.status.ledger.failed(message, view)
             } else if message.isProbe {
-                (channel.wasUnreachable, channel.waitsUntil) = (false, now + Limits.returnSpan)
+                channel.wasUnreachable = false
+                channel.waitsUntil = now + Limits.returnDuration
             } else {
-                (channel, alerting.status.failures[id]) = (Alerting.Channel(), nil)
+                channel = Alerting.Channel()
+                alerting.status.failures[id] = nil
                 alerting.status.ledger.delivered(message)
                 let trouble = message.incident.trouble
                 history.files.add(
@@ -119,5 +128,5 @@ extension Runner {
 
 extension Limits {
     /// Between two tries of one host at one receiver.
-    static let alertPauseMaximum = MonotonicTime.Span.seconds(5)
+    static let alertPauseMaximum = MonotonicTime.Duration.seconds(5)
 }

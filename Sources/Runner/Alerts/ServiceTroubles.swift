@@ -15,7 +15,7 @@ struct ServiceTroubles {
         var kind: Trouble.Kind
         var text: String
         /// The time that it has to be well.
-        var calm = Limits.calmSpan
+        var calm = Limits.calmDuration
         /// The version that has failed; another one needs no longer than usual.
         var version: UInt64?
         var wellSince: MonotonicTime?
@@ -49,7 +49,7 @@ struct ServiceTroubles {
         let startsAgain =
             restart == .always && !entry.spec.schedule.isSet || restart == .onFailure && !isClean
         guard startsAgain || !isClean && end != .unseen else { return }
-        var ran = MonotonicTime.Span.seconds(0)
+        var ran = MonotonicTime.Duration.seconds(0)
         if case .running(_, let since) = entry.phase { ran = now - since }
         begin(
             entry.endsUnhealthy != nil ? .unhealthy : startsAgain ? .restarting : .failed, entry, how, ran,
@@ -66,7 +66,7 @@ struct ServiceTroubles {
     }
 
     private mutating func begin(
-        _ kind: Trouble.Kind, _ entry: InstanceSupervisor.Kept, _ how: String, _ ran: MonotonicTime.Span,
+        _ kind: Trouble.Kind, _ entry: InstanceSupervisor.Kept, _ how: String, _ ran: MonotonicTime.Duration,
         at now: MonotonicTime
     ) {
         let name = entry.slot.workload
@@ -74,18 +74,19 @@ struct ServiceTroubles {
         let isRelapse = ends.updateValue(now, forKey: name) != nil
         var watch = Watch(kind: kind, text: how, version: entry.placement.version)
         if kind == .restarting, isRelapse || ran < .seconds(12) {
-            watch.calm = min(max(Limits.calmSpan, ran * 2), Limits.calmMaximum)
+            watch.calm = min(max(Limits.calmDuration, ran * 2), Limits.calmMaximum)
         }
         watches[name] = watch
     }
 
-    mutating func review(_ keeper: InstanceSupervisor, at now: MonotonicTime) {
+    mutating func review(_ supervisor: InstanceSupervisor, at now: MonotonicTime) {
         var (ill, versions): (Set<WorkloadName>, [WorkloadName: UInt64]) = ([], [:])
-        for entry in keeper.kept.values where entry.isWanted && !entry.isPredecessor {
-            let (name, health) = (entry.slot.workload, entry.standing?.state)
+        for entry in supervisor.kept.values where entry.isWanted && !entry.isPredecessor {
+            let name = entry.slot.workload
+            let health = entry.standing?.state
             if health == .unhealthy, watches[name] == nil, !name.isMeshOwn {
                 watches[name] = Watch(
-                    kind: .unhealthy, text: "fails its health check", calm: Limits.calmSpan / 2)
+                    kind: .unhealthy, text: "fails its health check", calm: Limits.calmDuration / 2)
             }
             guard watches[name] != nil else { continue }
             versions[name] = entry.placement.version
@@ -93,7 +94,7 @@ struct ServiceTroubles {
         }
         for (name, var watch) in watches {
             watch.wellSince = ill.contains(name) ? nil : watch.wellSince ?? now
-            let calm = versions[name] == watch.version ? watch.calm : min(watch.calm, Limits.calmSpan)
+            let calm = versions[name] == watch.version ? watch.calm : min(watch.calm, Limits.calmDuration)
             watches[name] = watch.wellSince.map { now - $0 >= calm } == true ? nil : watch
         }
     }
@@ -110,6 +111,6 @@ extension InstanceSupervisor.Kept {
 
 extension Limits {
     /// A workload has to be well for so long before its trouble is over, at least and at most.
-    static let calmSpan = MonotonicTime.Span.seconds(6)
-    static let calmMaximum = MonotonicTime.Span.seconds(1_200)
+    static let calmDuration = MonotonicTime.Duration.seconds(6)
+    static let calmMaximum = MonotonicTime.Duration.seconds(1_200)
 }

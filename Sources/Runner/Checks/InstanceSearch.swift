@@ -1,4 +1,4 @@
-// Where the launch of a process takes orders: its instance's folder, known by the record that lies there.
+// Where the launch of a process takes orders: its instance's directory, known by the record that lies there.
 
 import Glibc
 import Identity
@@ -15,18 +15,19 @@ struct InstanceSearch {
     /// Nil before it has begun.
     mutating func orders(of process: pid_t) -> String? {
         if let path = found[process] { return path }
-        // Root's launches for other users have folders of their own.
+        // Root's launches for other users have directories of their own.
         let others = FileBytes.names(in: paths.runtime + "/user").map {
             "\(paths.runtime)/user/\($0)/instances"
         }
-        for folder in [paths.instancesFolder] + (geteuid() == 0 ? others : []) {
-            for name in FileBytes.names(in: folder) {
+        for directory in [paths.instancesDirectory] + (geteuid() == 0 ? others : []) {
+            for name in FileBytes.names(in: directory) {
                 guard
-                    let record = FileBytes.read("\(folder)/\(name)/launch", limit: 4096, followsLink: false),
+                    let record = FileBytes.read(
+                        "\(directory)/\(name)/launch", limit: 4096, followsLink: false),
                     let fields = try? CBORFields(array: CBOR(canonical: record)),
                     fields[0] == .unsigned(UInt64(process))
                 else { continue }
-                let path = "\(folder)/\(name)/\(MeshPaths.ordersSocketName)"
+                let path = "\(directory)/\(name)/\(MeshPaths.ordersSocketName)"
                 found[process] = path
                 return path
             }
@@ -34,7 +35,7 @@ struct InstanceSearch {
         return nil
     }
 
-    /// Of a file in its instance's folder.
+    /// Of a file in its instance's directory.
     mutating func path(_ name: String, of process: pid_t) -> String? {
         guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return nil }
         return orders[...end] + name

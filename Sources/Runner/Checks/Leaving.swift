@@ -13,10 +13,10 @@ extension Runner {
     /// Asks a launch to end.
     func leave(_ slot: Slot, _ process: pid_t) {
         if goesOn(slot.workload) {
-            if instances.speech(of: process) >= LaunchSpeech.leaving,
-                mesh_queue_signal(process, SIGTERM, LaunchSpeech.leaveValue) == 0
+            if instances.speech(of: process) >= LaunchProtocolLevel.leaving,
+                mesh_queue_signal(process, SIGTERM, LaunchProtocolLevel.leaveValue) == 0
             {
-                return keeper.postponeKill(of: slot, by: Limits.leavingSpan)
+                return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
             }
             // A launch of an earlier release can only refuse its callers.
             if isServedByOthers(slot) { instances.tell(process, isReady: false) }
@@ -32,7 +32,7 @@ extension Runner {
     }
 
     private func isServedByOthers(_ slot: Slot) -> Bool {
-        let isHere = keeper.instances(of: slot.workload).contains { other in
+        let isHere = supervisor.instances(of: slot.workload).contains { other in
             other.slot != slot && other.isRunning && other.isReady
         }
         return isHere || placing?.placer.isServedElsewhere(slot.workload) == true
@@ -41,14 +41,14 @@ extension Runner {
 
 extension InstanceSupervisor {
     /// The stop timeout counts from the program's signal.
-    fileprivate mutating func postponeKill(of slot: Slot, by span: MonotonicTime.Span) {
+    fileprivate mutating func postponeKill(of slot: Slot, by duration: MonotonicTime.Duration) {
         guard case .ending(let process, let since, let killAt?)? = kept[slot]?.phase else { return }
-        kept[slot]?.phase = .ending(process: process, since: since, killAt: killAt + span)
+        kept[slot]?.phase = .ending(process: process, since: since, killAt: killAt + duration)
     }
 }
 
 extension InstanceSearch {
-    /// What its launcher knows (`LaunchSpeech`); 0 for one of an earlier release, and before it has begun.
+    /// What its launcher knows (`LaunchProtocolLevel`); 0 for one of an earlier release, and before it has begun.
     fileprivate mutating func speech(of process: pid_t) -> UInt64 {
         guard
             let record = path("launch", of: process).flatMap({

@@ -1,4 +1,4 @@
-// One of a workload's programs is ended by its runner, since it doesn't do its work; its launch then starts it anew.
+// One of a workload's programs is ended by its runner, since it doesn't do its work; its launch then starts it again.
 
 import CLinuxShims
 import Glibc
@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 /// A connection to the workload's init, which knows the program that ran when this began, and no later one.
-final class ProgramEnding {
+final class ProgramStop {
     let process: pid_t
     let program: String
     fileprivate let connection: Int32
@@ -17,7 +17,9 @@ final class ProgramEnding {
     /// Nil where the workload can't be asked.
     init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
         connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
-        (self.program, self.process, self.killAt) = (program, process, killAt)
+        self.program = program
+        self.process = process
+        self.killAt = killAt
         guard connection >= 0 else { return nil }
         send(.follow(program))
         send(.signal(SIGTERM, toGroup: false))
@@ -37,7 +39,7 @@ final class ProgramEnding {
 }
 
 extension Runner {
-    private var endings: [(token: UInt64, ending: ProgramEnding)] {
+    private var endings: [(token: UInt64, ending: ProgramStop)] {
         sources.compactMap { token, source in
             if case .ending(let ending) = source { (token, ending) } else { nil }
         }
@@ -46,15 +48,15 @@ extension Runner {
     func end(_ program: String, of slot: Slot, _ process: pid_t) {
         // It is being ended already.
         guard !endings.contains(where: { $0.ending.process == process && $0.ending.program == program }),
-            let path = instances.orders(of: process), let spec = keeper.kept[slot]?.spec,
-            let ending = ProgramEnding(
-                program, process, at: path, killAt: MonotonicTime.current() + spec.patience)
+            let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
+            let ending = ProgramStop(
+                program, process, at: path, killAt: MonotonicTime.current() + spec.stopTimeout)
         else { return }
         log("\(slot) (\(program)) is stopped for a restart")
         watch(ending.connection, as: .ending(ending))
     }
 
-    func forget(_ ending: ProgramEnding, _ token: UInt64) {
+    func forget(_ ending: ProgramStop, _ token: UInt64) {
         sources[token] = nil
         close(ending.connection)
     }

@@ -1,4 +1,4 @@
-// A changed config is taken over by a running sidecar. Where that refuses, the instance is started anew.
+// A changed config is taken over by a running sidecar. Where that refuses, the instance is started again.
 
 import Glibc
 import Primitives
@@ -41,13 +41,13 @@ extension Runner {
         if response?.isEmpty == true { return }
         endReload(slot)
         guard HTTPMessageHead(parsing: response ?? []).status != 200,
-            case .running(reload.process, _)? = keeper.kept[slot]?.phase
+            case .running(reload.process, _)? = supervisor.kept[slot]?.phase
         else { return }
         let answer = response?.split(separator: UInt8(ascii: "\n")).last ?? []
         log(
             "\(slot) is restarted, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
         )
-        carryOut(keeper.restart(slot, at: MonotonicTime.current()))
+        carryOut(supervisor.restart(slot, at: MonotonicTime.current()))
     }
 
     func endReload(_ slot: Slot) {

@@ -62,14 +62,14 @@ struct RunningCheck {
         case .ended(waitStatus: 0)?: return .well
         case .ended(let status)?:
             _ = listen()
-            return .ill(lastWords ?? "the check ended with \(ProcessEnd(waitStatus: status, said: "").text)")
-        // A command that isn't there is wrong for good, and a launch without room isn't the program's fault.
+            return .ill(lastOutput ?? "the check ended with \(ProcessEnd(waitStatus: status, said: "").text)")
+        // A command that isn't there is permanently wrong, and a launch without room isn't the program's fault.
         case .notStarted(let what, _, let code)?: return code == 125 ? .notAsked(what) : .ill(what)
         case nil: return .notAsked("its launch is another version's")
         }
     }
 
-    private var lastWords: String? {
+    private var lastOutput: String? {
         said.split(separator: UInt8(ascii: "\n")).last { line in line.contains { $0 > 32 } }
             .map { String(String(decoding: $0, as: UTF8.self).prefix(200)) }
     }

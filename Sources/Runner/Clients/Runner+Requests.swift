@@ -20,10 +20,10 @@ extension Runner {
                 try keep(spec, restarts: restarts)
             case .forget(let name): try order(.remove(name))
             case .restart(let slot):
-                guard keeper.kept[slot]?.isWanted == true else {
+                guard supervisor.kept[slot]?.isWanted == true else {
                     throw RunnerFailure("\(slot) doesn't run on this host", fix: "see mesh ps")
                 }
-                carryOut(keeper.restart(slot, at: MonotonicTime.current()))
+                carryOut(supervisor.restart(slot, at: MonotonicTime.current()))
             case .takePart: if placing == nil { try takePart() }
             case .own(let request): return try answer(request, own)
             // The host takes no part in a domain.
@@ -58,7 +58,7 @@ extension Runner {
 
     /// Runs one of mesh's own workloads on this host.
     ///
-    /// - Parameter restarts: a program that runs by an earlier spec is started anew; else it takes this one over.
+    /// - Parameter restarts: a program that runs by an earlier spec is started again; else it takes this one over.
     func keep(_ spec: WorkloadSpec, restarts: Bool) throws(RunnerFailure) {
         var (spec, turn) = (spec, UInt64(0))
         if case .run(let former, _, let last)? = own.order(of: spec.workload)?.subject {
@@ -84,32 +84,33 @@ extension Runner {
         guard placing.scope == .host, case .run(let spec, false, _) = order.subject, !spec.schedule.isSet
         else { return }
         // Applied again, a program that has ended is started at once.
-        for entry in keeper.instances(of: spec.workload)
+        for entry in supervisor.instances(of: spec.workload)
         where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
             && entry.placement.version == own.works[spec.workload]?.version
         {
-            carryOut(keeper.restart(entry.slot, at: MonotonicTime.current()))
+            carryOut(supervisor.restart(entry.slot, at: MonotonicTime.current()))
         }
     }
 
     private func refuseExcess(_ spec: WorkloadSpec) throws(RunnerFailure) {
-        let count = if case .number(let number) = spec.place.count { Int(clamping: number) } else { 1 }
+        let count = if case .number(let number) = spec.placement.count { Int(clamping: number) } else { 1 }
         guard
-            keeper.kept.keys.count(where: { $0.workload != spec.workload }) + count
-                > Limits.keptWorkloadsMaximum
+            supervisor.kept.keys.count(where: { $0.workload != spec.workload }) + count
+                > Limits.managedWorkloadsMaximum
         else { return }
         throw RunnerFailure(
-            "\(Limits.keptWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
+            "\(Limits.managedWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
     }
 
     /// An operator of this host has made one of its own workloads the domain's. The instances go on.
     private func handOver(_ spec: WorkloadSpec) {
         guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
-        for entry in keeper.instances(of: spec.workload) where entry.placement.scope == .host {
+        for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {
             var placement = entry.placement
             placement.scope = .domain
             try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
-            carryOut(keeper.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
+            carryOut(
+                supervisor.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
         }
         own.release(spec.workload)
     }
@@ -131,7 +132,7 @@ extension Runner {
             """
         var spec = WorkloadSpec(
             workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
-            folder: "/")
+            directory: "/")
         spec.keepsLog = true
         try keep(spec, restarts: true)
         placing = domain
@@ -141,7 +142,8 @@ extension Runner {
     func leaveDomain() {
         placing = nil
         gateway = GatewayWatch()
-        for entry in keeper.kept.values where entry.placement.scope == .domain && entry.phase.process == nil {
+        for entry in supervisor.kept.values
+        where entry.placement.scope == .domain && entry.phase.process == nil {
             end(entry, isStop: false, at: MonotonicTime.current())
         }
     }

@@ -51,7 +51,7 @@ extension Runner {
     private func watchedState() -> WatchedState {
         let now = MonotonicTime.current()
         var instances: [ManagedWorkload] = reports()
-        for index in instances.indices { instances[index].span = .seconds(0) }
+        for index in instances.indices { instances[index].duration = .seconds(0) }
         return WatchedState(
             instances: instances, own: WatchedState.Scope(own, at: now),
             domain: placing.map { WatchedState.Scope($0, at: now) })

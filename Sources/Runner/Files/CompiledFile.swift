@@ -11,8 +11,8 @@ enum CompiledFile {
     /// Best effort: without it mesh-launch calls `mesh config compile`.
     static func keep(_ spec: WorkloadSpec, _ files: ManagedFiles) {
         let file = files.configuration(spec.workload)
-        for name in FileBytes.names(in: files.folder(spec.workload)) where name.hasPrefix("config.yaml.") {
-            unlink("\(files.folder(spec.workload))/\(name)")
+        for name in FileBytes.names(in: files.directory(spec.workload)) where name.hasPrefix("config.yaml.") {
+            unlink("\(files.directory(spec.workload))/\(name)")
         }
         guard spec.typed?.workload == spec.workload else {
             return

@@ -12,21 +12,22 @@ struct HostAgentProcess {
     private var process: pid_t?
     /// When one that has ended is started again.
     private var startsAt: MonotonicTime?
-    private var looksAt = MonotonicTime(nanoseconds: 0)
+    private var nextCheckAt = MonotonicTime(nanoseconds: 0)
 
     /// When the runner has to wake for it: its end isn't an event.
     func next(at now: MonotonicTime) -> MonotonicTime? { process == nil ? startsAt : now + .seconds(60) }
 
     /// - Parameter domain: nil where this host is in none.
-    mutating func tend(_ own: Placing, _ domain: Placing?, _ launch: Launch, at now: MonotonicTime) {
+    mutating func reconcile(_ own: Placing, _ domain: Placing?, _ launch: Launch, at now: MonotonicTime) {
         if let running = process, ChildProcess.reapIfEnded(running) != nil {
-            (process, startsAt) = (nil, now + .seconds(5))
+            process = nil
+            startsAt = now + .seconds(5)
         }
         if let due = startsAt, due <= now { startsAt = nil }
         guard process == nil, startsAt == nil else { return }
         var isNeeded = HostAgentProcess.hasBackups(own) || HostAgentProcess.hasSites(own)
-        if let domain, now >= looksAt {
-            looksAt = now + .milliseconds(500)
+        if let domain, now >= nextCheckAt {
+            nextCheckAt = now + .milliseconds(500)
             if !domain.placer.others.isEmpty || HostAgentProcess.hasBackups(domain) { isNeeded = true }
             if HostAgentProcess.hasSites(domain) { isNeeded = true }
         }
@@ -34,11 +35,11 @@ struct HostAgentProcess {
     }
 
     private static func hasBackups(_ placing: Placing) -> Bool {
-        placing.works.values.contains { $0.place.data.backup != nil }
+        placing.works.values.contains { $0.placement.data.backup != nil }
     }
 
     private static func hasSites(_ placing: Placing) -> Bool {
-        placing.works.values.contains { !$0.place.sites.isEmpty || $0.workload == .sites }
+        placing.works.values.contains { !$0.placement.sites.isEmpty || $0.workload == .sites }
     }
 
     private static func start(_ launch: Launch) -> pid_t? {

@@ -1,4 +1,4 @@
-// The instances of this host, on the disk: a folder for each workload, and one for each further instance (`web.2`).
+// The instances of this host, on the disk: a directory for each workload, and one for each further instance (`web.2`).
 //
 //   spec          the spec, whether it is wanted now, and by which decision it is here; replaced as a whole
 //   config.yaml   the config file that mesh-launch is given, as in the spec
@@ -30,26 +30,26 @@ struct ManagedFiles {
     /// The same for one instance.
     func at(_ number: UInt32) -> ManagedFiles { ManagedFiles(paths: paths, number: number) }
 
-    func folder(_ name: WorkloadName) -> String {
-        paths.keptFolder(name) + (number == 0 ? "" : ".\(UInt64(number) + 1)")
+    func directory(_ name: WorkloadName) -> String {
+        paths.managedDirectory(name) + (number == 0 ? "" : ".\(UInt64(number) + 1)")
     }
-    func configuration(_ name: WorkloadName) -> String { folder(name) + "/config.yaml" }
-    func launch(_ name: WorkloadName) -> String { folder(name) + "/launch" }
+    func configuration(_ name: WorkloadName) -> String { directory(name) + "/config.yaml" }
+    func launch(_ name: WorkloadName) -> String { directory(name) + "/launch" }
 
-    /// Not synced: after a loss of power the placer assigns it anew. Unchanged files are left alone, so that a full disk
+    /// Not synced: after a loss of power the placer assigns it again. Unchanged files are left alone, so that a full disk
     /// keeps nothing that has run before from running again.
     func save(_ spec: WorkloadSpec, isWanted: Bool, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
         let name = spec.workload
-        try makeOwnDirectory(paths.keptFolder)
-        try makeOwnDirectory("\(paths.keptFolder)/\(name.namespace)")
-        try makeOwnDirectory(folder(name))
+        try makeOwnDirectory(paths.managedDirectory)
+        try makeOwnDirectory("\(paths.managedDirectory)/\(name.namespace)")
+        try makeOwnDirectory(directory(name))
         let epoch: CBOR = placement.scope == .host ? .null : .unsigned(placement.epoch)
         let content = CBOR.array([
             .bytes(spec.encoded()), .bool(isWanted), epoch, .unsigned(placement.version),
         ])
-        try checked(FileBytes.update(folder(name) + "/wish", with: content.encoded(), isDurable: false))
+        try checked(FileBytes.update(directory(name) + "/wish", with: content.encoded(), isDurable: false))
         try saveConfiguration(spec)
     }
 
@@ -59,15 +59,15 @@ struct ManagedFiles {
     }
 
     func remove(_ name: WorkloadName) {
-        let folder = folder(name)
-        for file in FileBytes.names(in: folder) { unlink("\(folder)/\(file)") }
-        rmdir(folder)
-        rmdir("\(paths.keptFolder)/\(name.namespace)")
+        let directory = directory(name)
+        for file in FileBytes.names(in: directory) { unlink("\(directory)/\(file)") }
+        rmdir(directory)
+        rmdir("\(paths.managedDirectory)/\(name.namespace)")
     }
 
     /// Keeps the wait status of a run that is followed by no other; nil for one that has begun.
     func note(_ waitStatus: Int32?, of name: WorkloadName) {
-        let path = folder(name) + "/end"
+        let path = directory(name) + "/end"
         guard let waitStatus, let boot = ManagedFiles.boot else {
             unlink(path)
             return
@@ -78,7 +78,7 @@ struct ManagedFiles {
 
     /// How it ended, since the host began.
     func end(of name: WorkloadName) -> ProcessEnd? {
-        let text = FileBytes.read(folder(name) + "/end", limit: 64, followsLink: false).map {
+        let text = FileBytes.read(directory(name) + "/end", limit: 64, followsLink: false).map {
             String(decoding: $0, as: UTF8.self)
         }
         guard let parts = text?.split(separator: " "), parts.count == 2, let status = Int32(parts[0]),
@@ -94,11 +94,11 @@ struct ManagedFiles {
     }
 
     /// All that was wanted; what can't be read is told and left alone.
-    func load(complain: (String) -> Void) -> [Known] {
+    func load(printError: (String) -> Void) -> [Known] {
         var found: [Known] = []
-        for namespace in FileBytes.names(in: paths.keptFolder) {
-            for name in FileBytes.names(in: "\(paths.keptFolder)/\(namespace)") {
-                let path = "\(paths.keptFolder)/\(namespace)/\(name)/wish"
+        for namespace in FileBytes.names(in: paths.managedDirectory) {
+            for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
+                let path = "\(paths.managedDirectory)/\(namespace)/\(name)/wish"
                 if var known = ManagedFiles.read(path) {
                     // The part behind the point, which no name has, counts from 1.
                     let parts = name.split(separator: ".")
@@ -107,7 +107,7 @@ struct ManagedFiles {
                     }
                     found.append(known)
                 } else {
-                    complain("\(path) can't be read; it is written again where an order names it")
+                    printError("\(path) can't be read; it is written again where an order names it")
                 }
             }
         }

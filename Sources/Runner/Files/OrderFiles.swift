@@ -17,21 +17,24 @@ struct OrderFiles {
     /// When `retry` has something to do.
     private(set) var next: MonotonicTime?
 
-    init(_ paths: MeshPaths, _ scope: OrderScope) { (self.paths, self.scope) = (paths, scope) }
+    init(_ paths: MeshPaths, _ scope: OrderScope) {
+        self.paths = paths
+        self.scope = scope
+    }
 
     func load() -> [(key: String, bytes: [UInt8])] {
-        let folder = paths.ordersFolder(scope)
-        return FileBytes.names(in: folder).filter { !$0.hasSuffix(FileBytes.draftSuffix) }.compactMap {
+        let directory = paths.ordersDirectory(scope)
+        return FileBytes.names(in: directory).filter { !$0.hasSuffix(FileBytes.draftSuffix) }.compactMap {
             name in
-            FileBytes.read("\(folder)/\(name)", limit: Limits.runnerFrameBytesMaximum, followsLink: false).map
-            {
-                (String(name.map { $0 == "+" ? "/" : $0 }), $0)
-            }
+            FileBytes.read("\(directory)/\(name)", limit: Limits.runnerFrameBytesMaximum, followsLink: false)
+                .map {
+                    (String(name.map { $0 == "+" ? "/" : $0 }), $0)
+                }
         }
     }
 
     mutating func save(_ bytes: [UInt8], as key: String, isSynced: Bool = true) throws(RunnerFailure) {
-        try makeOwnDirectory(paths.ordersFolder(scope))
+        try makeOwnDirectory(paths.ordersDirectory(scope))
         try checked(FileBytes.update(paths.orderFile(key, scope), with: bytes, isDurable: isSynced))
         unsaved[key] = nil
     }
@@ -39,7 +42,7 @@ struct OrderFiles {
     mutating func saveSoon(_ bytes: [UInt8], as key: String, isSynced: Bool = true, at now: MonotonicTime) {
         do throws(RunnerFailure) { try save(bytes, as: key, isSynced: isSynced) } catch {
             unsaved[key] = bytes
-            next = next ?? now + Limits.savingSpan
+            next = next ?? now + Limits.savingDuration
         }
     }
 
@@ -57,5 +60,5 @@ struct OrderFiles {
 
 extension Limits {
     /// Between two tries to write an order.
-    static let savingSpan = MonotonicTime.Span.seconds(2)
+    static let savingDuration = MonotonicTime.Duration.seconds(2)
 }

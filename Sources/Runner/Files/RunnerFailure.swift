@@ -6,7 +6,10 @@ struct RunnerFailure: Error, CustomStringConvertible {
     let fix: String
     var description: String { fix.isEmpty ? what : "\(what); \(fix)" }
 
-    init(_ what: String, fix: String) { (self.what, self.fix) = (what, fix) }
+    init(_ what: String, fix: String) {
+        self.what = what
+        self.fix = fix
+    }
 
     /// A system call that failed, by errno.
     init(_ what: String, code: Int32) {

@@ -1,10 +1,10 @@
-// What runs in the login session's runtime folder when the first runner begins, which has another one: both are to
+// What runs in the login session's runtime directory when the first runner begins, which has another one: both are to
 // meet, and to have one node.
 //
 // Theory of operation
 //
-//   The session's node is ended. In place of its folder stands a link to where the next one will be, so that the
-//   sidecars of the session find that. Their instances are shown in the new folder by links, which go once they do.
+//   The session's node is ended. In place of its directory stands a link to where the next one will be, so that the
+//   sidecars of the session find that. Their instances are shown in the new directory by links, which go once they do.
 
 import CLinuxShims
 import Glibc
@@ -15,26 +15,26 @@ import Workloads
 
 enum SessionMove {
     static func run(from session: MeshPaths, to lasting: MeshPaths) throws(RunnerFailure) {
-        guard session.runtime != lasting.runtime, isFolder(session.nodeFolder) else { return }
-        try makeOwnDirectory(lasting.nodeFolder)
-        try makeOwnDirectory(lasting.instancesFolder)
+        guard session.runtime != lasting.runtime, isDirectory(session.nodeDirectory) else { return }
+        try makeOwnDirectory(lasting.nodeDirectory)
+        try makeOwnDirectory(lasting.instancesDirectory)
         // A sidecar that misses its node has another one started within a tenth of a second.
-        for _ in 0..<50 where isFolder(session.nodeFolder) {
+        for _ in 0..<50 where isDirectory(session.nodeDirectory) {
             endNode(session)
             if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {
                 try checked(FileBytes.replace(lasting.issuerRightsFile, with: rights))
             }
-            let former = session.nodeFolder + ".former"
-            rename(session.nodeFolder, former)
-            symlink(lasting.nodeFolder, session.nodeFolder)
+            let former = session.nodeDirectory + ".former"
+            rename(session.nodeDirectory, former)
+            symlink(lasting.nodeDirectory, session.nodeDirectory)
             _ = try? removeTree(former)
         }
-        for name in FileBytes.names(in: session.instancesFolder) {
-            symlink("\(session.instancesFolder)/\(name)", "\(lasting.instancesFolder)/\(name)")
+        for name in FileBytes.names(in: session.instancesDirectory) {
+            symlink("\(session.instancesDirectory)/\(name)", "\(lasting.instancesDirectory)/\(name)")
         }
     }
 
-    private static func isFolder(_ path: String) -> Bool {
+    private static func isDirectory(_ path: String) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }

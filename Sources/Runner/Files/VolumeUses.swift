@@ -24,9 +24,11 @@ struct VolumeUses {
     mutating func note(_ volumes: [String], at time: WallTime) {
         guard !volumes.isEmpty else { return }
         for volume in volumes { noted[volume] = UInt64(clamping: time.seconds) }
-        noted = noted.filter { FileFacts.changeTime(folder(of: $0.key)) != nil || volumes.contains($0.key) }
+        noted = noted.filter {
+            FileFacts.changeTime(directory(of: $0.key)) != nil || volumes.contains($0.key)
+        }
         let bytes = CBOR.members(noted, as: CBOR.unsigned).encoded()
-        // On a full disk the volume's own folder tells nearly the same.
+        // On a full disk the volume's own directory tells nearly the same.
         try? FileBytes.replace(paths.volumeUsesFile, with: bytes, isDurable: false)
     }
 
@@ -34,8 +36,8 @@ struct VolumeUses {
     func times(of volumes: Set<String>, inUse: Set<String>) -> [String: UInt64] {
         var times: [String: UInt64] = [:]
         for volume in volumes {
-            // One that was filled by hand since has changed its folder.
-            let changed = inUse.contains(volume) ? nil : FileFacts.changeTime(folder(of: volume))
+            // One that was filled by hand since has changed its directory.
+            let changed = inUse.contains(volume) ? nil : FileFacts.changeTime(directory(of: volume))
             times[volume] = [noted[volume], changed].compactMap { $0 }.max()
         }
         return times
@@ -43,17 +45,20 @@ struct VolumeUses {
 
     /// Puts the named volumes of this host, and its records of them and of copies, into its status.
     static func survey(_ paths: MeshPaths, into facts: inout HostPlacer.Facts) {
-        func names(_ folder: String) -> [String] { FileBytes.names(in: folder).filter { !$0.hasPrefix(".") } }
-        let folder = paths.volumesFolder
-        let all = names(folder).flatMap { space in names("\(folder)/\(space)").map { "\(space)/\($0)" } }
+        func names(_ directory: String) -> [String] {
+            FileBytes.names(in: directory).filter { !$0.hasPrefix(".") }
+        }
+        let directory = paths.volumesDirectory
+        let all = names(directory).flatMap { space in names("\(directory)/\(space)").map { "\(space)/\($0)" }
+        }
         let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
-        facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsFolder).filter {
+        facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsDirectory).filter {
             !$0.contains(".")
         }
         .compactMap { name in
-            FileBytes.read("\(paths.volumeRecordsFolder)/\(name)", limit: 1 << 16, followsLink: false)
+            FileBytes.read("\(paths.volumeRecordsDirectory)/\(name)", limit: 1 << 16, followsLink: false)
                 .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
         }
         for volume in facts.volumes
@@ -62,17 +67,17 @@ struct VolumeUses {
         }
     }
 
-    /// Another one once a volume has come or gone, or was filled anew.
+    /// Another one once a volume has come or gone, or was filled again.
     static func stamp(_ paths: MeshPaths) -> [Int] {
-        let folder = paths.volumesFolder
-        return FileBytes.names(in: folder).flatMap { space -> [Int] in
+        let directory = paths.volumesDirectory
+        return FileBytes.names(in: directory).flatMap { space -> [Int] in
             var status = stat()
-            guard lstat("\(folder)/\(space)", &status) == 0 else { return [] }
+            guard lstat("\(directory)/\(space)", &status) == 0 else { return [] }
             return [Int(status.st_mtim.tv_sec), Int(status.st_mtim.tv_nsec)]
         }
     }
 
-    private func folder(of volume: String) -> String { "\(paths.volumesFolder)/\(volume)" }
+    private func directory(of volume: String) -> String { "\(paths.volumesDirectory)/\(volume)" }
 }
 
 extension Limits {

@@ -31,7 +31,8 @@ struct DomainManagerKeys {
                 return nil
             }
         }
-        (heard[host], records[host]) = (bytes, record)
+        heard[host] = bytes
+        records[host] = record
         return record
     }
 
@@ -46,7 +47,9 @@ struct DomainManagerKeys {
     /// - Returns: whether something has changed.
     mutating func review(_ placing: Placing) -> Bool {
         guard let current = try? placing.trust.current() else { return false }
-        let (before, certificate, now) = (records, own?.certificate, WallTime.current())
+        let before = records
+        let certificate = own?.certificate
+        let now = WallTime.current()
         let isNew = current != trust || records.values.contains { $0.certificate.notAfter <= now }
         trust = current
         if isNew {
@@ -59,16 +62,17 @@ struct DomainManagerKeys {
     private func ownKey(_ paths: MeshPaths, _ trust: OrderTrust, isKnown: Bool, at now: WallTime)
         -> ManagerKey?
     {
-        for folder in [paths.policyKeyFolder, paths.policyFolder] {
+        for directory in [paths.policyKeyDirectory, paths.policyDirectory] {
             guard
                 let bytes = FileBytes.read(
-                    folder + "/placement.cert", limit: Limits.certificateBytesMaximum + 1, followsLink: false)
+                    directory + "/placement.cert", limit: Limits.certificateBytesMaximum + 1,
+                    followsLink: false)
             else { continue }
             if isKnown, let own, own.certificate.encoded == bytes, now < own.certificate.notAfter {
                 return own
             }
             guard let certificate = try? Certificate(canonical: bytes),
-                let seed = FileBytes.read(folder + "/placement.key", limit: 32, followsLink: false),
+                let seed = FileBytes.read(directory + "/placement.key", limit: 32, followsLink: false),
                 seed.count == 32,
                 let key = ManagerKey(SigningKeyPair(seed: seed), certificate, trust, at: now)
             else { continue }

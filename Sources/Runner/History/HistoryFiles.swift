@@ -31,9 +31,9 @@ struct HistoryFiles {
     init(_ paths: MeshPaths) {
         self.paths = paths
         var pages: [Int: [HistoryEntry]] = [:]
-        for number in FileBytes.names(in: paths.ownHistoryFolder).compactMap({ Int($0) }) {
+        for number in FileBytes.names(in: paths.ownHistoryDirectory).compactMap({ Int($0) }) {
             pages[number] =
-                HistoryFiles.read("\(paths.ownHistoryFolder)/\(number)")
+                HistoryFiles.read("\(paths.ownHistoryDirectory)/\(number)")
                 .flatMap(HistoryPage.init(canonical:))?.entries
         }
         journal = Journal(pages, seed: writer)
@@ -57,7 +57,7 @@ struct HistoryFiles {
         guard savesAt <= now else { return }
         for number in unsaved {
             let page = HistoryPage(journal.pages[number] ?? [])
-            guard write(page.encoded(), as: number, in: paths.ownHistoryFolder) else {
+            guard write(page.encoded(), as: number, in: paths.ownHistoryDirectory) else {
                 savesAt = now + .seconds(5)
                 return
             }
@@ -65,13 +65,13 @@ struct HistoryFiles {
         }
     }
 
-    private func write(_ bytes: [UInt8], as number: Int, in folder: String) -> Bool {
+    private func write(_ bytes: [UInt8], as number: Int, in directory: String) -> Bool {
         do throws(RunnerFailure) {
-            if !Directory.isPrivate(folder) {
-                try makeOwnDirectory(paths.historyFolder)
-                try makeOwnDirectory(folder)
+            if !Directory.isPrivate(directory) {
+                try makeOwnDirectory(paths.historyDirectory)
+                try makeOwnDirectory(directory)
             }
-            return FileBytes.replaceOrReuse("\(folder)/\(number)", with: bytes)
+            return FileBytes.replaceOrReuse("\(directory)/\(number)", with: bytes)
         } catch { return false }
     }
 
@@ -79,7 +79,9 @@ struct HistoryFiles {
 
     /// All of it is about to be read.
     mutating func enterStore(at now: MonotonicTime) {
-        (unshared, sealedFor, absorbsUntil) = (Set(journal.pages.keys), [:], now + .seconds(60))
+        unshared = Set(journal.pages.keys)
+        sealedFor = [:]
+        absorbsUntil = now + .seconds(60)
     }
 
     mutating func hear(
@@ -93,7 +95,7 @@ struct HistoryFiles {
             sealedFor[number] = page.readers
             unshared.remove(number)
         } else if page.writer != writer {
-            // This host was installed anew or restored from a copy, and the domain remembers more than its disk.
+            // This host was installed again or restored from a copy, and the domain remembers more than its disk.
             page.open(by: reader)
             if now < absorbsUntil { journal.absorb(page.entries, of: number) }
             unshared.insert(number)
@@ -101,12 +103,12 @@ struct HistoryFiles {
     }
 
     private func keep(_ bytes: [UInt8], as number: Int, of host: String) {
-        let folder = "\(paths.otherHistoriesFolder)/\(host)"
-        guard HistoryFiles.read("\(folder)/\(number)") != bytes,
-            access(folder, F_OK) == 0
-                || FileBytes.names(in: paths.otherHistoriesFolder).count < Limits.historyHostsMaximum
+        let directory = "\(paths.otherHistoriesDirectory)/\(host)"
+        guard HistoryFiles.read("\(directory)/\(number)") != bytes,
+            access(directory, F_OK) == 0
+                || FileBytes.names(in: paths.otherHistoriesDirectory).count < Limits.historyHostsMaximum
         else { return }
-        _ = write(bytes, as: number, in: folder)
+        _ = write(bytes, as: number, in: directory)
     }
 
     /// Other managers are to read the outputs from now on.

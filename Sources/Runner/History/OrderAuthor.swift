@@ -6,7 +6,7 @@ import SystemIO
 struct OrderAuthor {
     /// `root`, or `ann as root` behind sudo.
     private(set) var user = "unknown"
-    /// The verb alone, since arguments may be secrets.
+    /// The command alone, since arguments may be secrets.
     private(set) var command = "mesh"
 
     init(at socket: Int32) {
@@ -21,9 +21,9 @@ struct OrderAuthor {
         {
             user = "\(person.prefix(32)) as \(user)"
         }
-        let verbs = words("cmdline").dropFirst()
-        let isNoun = ["hosts", "policy", "image", "volume", "trust"].contains(verbs.first)
-        command = (["mesh"] + verbs.prefix(isNoun ? 2 : 1).map { String($0.prefix(32)) }).joined(
+        let commands = words("cmdline").dropFirst()
+        let isGroup = ["hosts", "policy", "image", "volume", "trust"].contains(commands.first)
+        command = (["mesh"] + commands.prefix(isGroup ? 2 : 1).map { String($0.prefix(32)) }).joined(
             separator: " ")
     }
 }

@@ -23,7 +23,7 @@ extension Runner {
         history.files.add(HistoryEntry(kind, "", text, details: details, at: WallTime.current()))
     }
 
-    /// Before the keeper hears of it.
+    /// Before the supervisor hears of it.
     func recordStart(of entry: InstanceSupervisor.Kept) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
@@ -33,11 +33,11 @@ extension Runner {
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
-    /// Before the keeper hears of it.
+    /// Before the supervisor hears of it.
     ///
     /// - Parameter said: its last line of output.
     func recordEnd(_ end: ProcessEnd, of slot: Slot, said: String = "") {
-        guard let entry = keeper.kept[slot] else { return }
+        guard let entry = supervisor.kept[slot] else { return }
         // They came before the end, and may be its cause.
         recordRefusedCalls()
         let reason = entry.phase.process.flatMap { history.reasons.removeValue(forKey: $0) }
@@ -56,7 +56,9 @@ extension Runner {
         if case .notStarted(let why) = end { output = why }
         if case .exceeded = end { output = "" }
         if let answer = entry.endsUnhealthy {
-            (text, output, details["reason"]) = ("ended as unhealthy", answer, "unhealthy")
+            text = "ended as unhealthy"
+            output = answer
+            details["reason"] = "unhealthy"
         }
         record(.end, slot, text, output: output, details: details)
         guard !slot.workload.isMeshOwn else { return }
@@ -65,9 +67,8 @@ extension Runner {
 
     /// An instance that the former runner had started is gone.
     func recordLoss(of slot: Slot) {
-        let (name, kinds) = (
-            "\(slot.workload)", [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
-        )
+        let name = "\(slot.workload)"
+        let kinds = [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
         let last = history.files.journal.last {
             $0.name == name && $0.instance == slot.number && kinds.contains($0.kind)
         }
@@ -85,10 +86,12 @@ extension Runner {
     /// A slot comes to this host.
     func recordArrival(of slot: Slot, _ placing: Placing, at now: MonotonicTime) {
         let placer = placing.placer
-        let holders = placer.others.filter { $0.claims[slot] != nil }
-        guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.place.count != .eachHost,
+        let holders = placer.others.filter { $0.assignments[slot] != nil }
+        guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.placement.count != .eachHost,
             placing.works[slot.workload]?.home.isEmpty == true,
-            let former = holders.max(by: { $0.claims[slot]?.epoch ?? 0 < $1.claims[slot]?.epoch ?? 0 })
+            let former = holders.max(by: {
+                $0.assignments[slot]?.epoch ?? 0 < $1.assignments[slot]?.epoch ?? 0
+            })
         else { return }
         let why =
             if !placer.isAlive(former.host, at: now) {
@@ -99,7 +102,7 @@ extension Runner {
                 ", where it fails"
             } else if let pressure = former.details.pressure {
                 pressure.cause == .disk ? ", whose disk is nearly full" : ", which is short of memory"
-            } else if former.claims[slot]?.version != placing.works[slot.workload]?.version {
+            } else if former.assignments[slot]?.version != placing.works[slot.workload]?.version {
                 ", for its next version"
             } else {
                 ""

@@ -25,16 +25,16 @@ struct HistoryState {
     /// Hosts whose loss this one has recorded.
     fileprivate var lost: Set<String> = []
     fileprivate var readers: [X25519PublicKey] = []
-    fileprivate var looksAt = MonotonicTime(nanoseconds: 0)
+    fileprivate var nextCheckAt = MonotonicTime(nanoseconds: 0)
 
     init(_ paths: MeshPaths) {
         files = HistoryFiles(paths)
         let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
-        let former = FileBytes.read(paths.historyFolder + "/boot", limit: 64, followsLink: false)
+        let former = FileBytes.read(paths.historyDirectory + "/boot", limit: 64, followsLink: false)
         hasBooted = former != nil && former != boot
         if former != boot {
-            try? makeOwnDirectory(paths.historyFolder)
-            try? FileBytes.replace(paths.historyFolder + "/boot", with: boot ?? [], isDurable: false)
+            try? makeOwnDirectory(paths.historyDirectory)
+            try? FileBytes.replace(paths.historyDirectory + "/boot", with: boot ?? [], isDurable: false)
         }
         guard hasBooted || files.journal.pages.isEmpty else { return }
         let text = hasBooted ? "the host has started again" : "the history of this host begins"
@@ -48,17 +48,17 @@ extension Runner {
 
     func nextHistory(at now: MonotonicTime) -> MonotonicTime? {
         let next = history.files.next(isShared: placing?.isHeard(at: now) == true)
-        return .earlier(.earlier(next, history.looksAt), alerting.next)
+        return .earlier(.earlier(next, history.nextCheckAt), alerting.next)
     }
 
     func tendHistory(at now: MonotonicTime) {
         let isNew = alerting.readSettings()
         if isNew { recordSettings() }
-        if isNew || history.looksAt <= now { look(at: now) }
+        if isNew || history.nextCheckAt <= now { look(at: now) }
         recordHealth()
         recordRefusedCalls()
         recordSetbacks()
-        troubles.services.review(keeper, at: now)
+        troubles.services.review(supervisor, at: now)
         history.files.save(at: now)
         if let placing { hearDomain(placing, at: now) }
         tendAlerts(at: now)
@@ -78,7 +78,8 @@ extension Runner {
         if placing.reports.hasEntered {
             placing.reports.hasEntered = false
             history.files.enterStore(at: now)
-            (history.readers, alerting.isUnshared) = ([], true)
+            history.readers = []
+            alerting.isUnshared = true
             reviewManagers()
         }
         for (key, value) in placing.reports.takeInbox() {
@@ -95,8 +96,8 @@ extension Runner {
 
     /// All that is read from files, or changes by time alone.
     private func look(at now: MonotonicTime) {
-        history.looksAt =
-            now + (placing != nil || alerting.isOn ? Limits.troubleSpan : Limits.troubleSpan * 5)
+        history.nextCheckAt =
+            now + (placing != nil || alerting.isOn ? Limits.troubleDuration : Limits.troubleDuration * 5)
         reviewManagers()
         for (trouble, isOver) in troubles.look(as: hostName, [own, placing].compactMap { $0 }, at: now) {
             let text = isOver ? "resolved: \(trouble.title)" : "\(trouble.title): \(trouble.text)"
@@ -121,7 +122,8 @@ extension Runner {
     }
 
     private func recordSettings() {
-        let (author, receivers) = (OrderAuthor(at: history.client), alerting.settings.receivers)
+        let author = OrderAuthor(at: history.client)
+        let receivers = alerting.settings.receivers
         let list = receivers.isEmpty ? "none" : receivers.map(\.label).joined(separator: ", ")
         record(.change, "alerts changed by \(author.user): \(list)", details: ["by": author.user])
     }
@@ -130,7 +132,7 @@ extension Runner {
 
     private func recordHealth() {
         var unhealthy: Set<pid_t> = []
-        for entry in keeper.kept.values where !entry.watches.isEmpty {
+        for entry in supervisor.kept.values where !entry.watches.isEmpty {
             guard case .running(let process, _) = entry.phase, let health = entry.standing else { continue }
             let was = history.unhealthy.contains(process)
             if health.state == .unhealthy || was && health.state == .starting { unhealthy.insert(process) }
@@ -145,11 +147,11 @@ extension Runner {
     /// A launch with several programs starts each of them again by itself.
     private func recordPrograms(at now: MonotonicTime) {
         var all: [pid_t: [String: UInt64]] = [:]
-        for entry in keeper.kept.values {
-            guard case .running(let process, _) = entry.phase, keeper.begun[process] != nil,
+        for entry in supervisor.kept.values {
+            guard case .running(let process, _) = entry.phase, supervisor.begun[process] != nil,
                 let path = instances.path(MeshPaths.programsName, of: process),
                 let programs = FileBytes.read(path, limit: 1 << 16, followsLink: false).flatMap({
-                    ProgramStanding.read($0)
+                    ProgramStatus.read($0)
                 })
             else { continue }
             for program in programs {
@@ -243,8 +245,8 @@ extension Runner {
             history.lost.remove(host)
             if view.living[host] != nil { record(.host, "\(host) answers again", details: ["host": host]) }
         }
-        let keepers = view.living.keys.filter { $0 == view.host || placing.reports.heard[$0] != nil }
-        guard keepers.min() == view.host else { return }
+        let holders = view.living.keys.filter { $0 == view.host || placing.reports.heard[$0] != nil }
+        guard holders.min() == view.host else { return }
         for host in lost.sorted() where history.lost.insert(host).inserted {
             record(.host, "\(host) doesn't answer \(view.host)", details: ["host": host])
         }
@@ -253,5 +255,5 @@ extension Runner {
 
 extension Limits {
     /// How often disk, memory, backups and certificates are looked at. A host alone without alerts takes five times as long.
-    static let troubleSpan = MonotonicTime.Span.seconds(2)
+    static let troubleDuration = MonotonicTime.Duration.seconds(2)
 }

@@ -23,7 +23,7 @@ struct Launch {
     func start(_ spec: WorkloadSpec, isPlaced: Bool, hasOthers: Bool = false) throws(RunnerFailure) -> pid_t {
         let name = spec.workload
         try files.saveConfiguration(spec)
-        let output = Output.open(in: files.folder(name))
+        let output = Output.open(in: files.directory(name))
         guard output >= 0 else { throw RunnerFailure("can't write its output", code: errno) }
         defer { close(output) }
         let logged =
@@ -34,7 +34,7 @@ struct Launch {
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
         let range = spec.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
         let variables = CStrings(
-            Launch.merged([range, environment, spec.surroundings, spec.environment, [number]]))
+            Launch.merged([range, environment, spec.inheritedEnvironment, spec.environment, [number]]))
         defer {
             arguments.free()
             variables.free()
@@ -55,36 +55,37 @@ struct Launch {
             Launch.give("can't note its process: \(String(cString: strerror(errno)))")
         }
         _ = mesh_close_range(3, .max)
-        guard chdir(spec.folder) == 0 else {
-            Launch.give("can't begin in the directory \(spec.folder): \(String(cString: strerror(errno)))")
+        guard chdir(spec.directory) == 0 else {
+            Launch.give("can't begin in the directory \(spec.directory): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {
-            try Preparing(preparation: spec.preparation, variables: variables).run()
+            try PreparationRun(preparation: spec.preparation, variables: variables).run()
         } catch { Launch.give(error.description) }
         ChildProcess.resetSignals()
         execve(program, arguments.pointers, variables.pointers)
         Launch.give("can't execute \(program): \(String(cString: strerror(errno)))")
     }
 
-    /// From 0 on; the folders of further instances count from 2 on, behind a point.
+    /// From 0 on; the directories of further instances count from 2 on, behind a point.
     private func instanceNumber(of name: WorkloadName) -> Int {
-        let folder = files.folder(name).split(separator: "/").last ?? ""
-        let number = folder.lastIndex(of: ".").flatMap { Int(folder[folder.index(after: $0)...]) } ?? 1
+        let directory = files.directory(name).split(separator: "/").last ?? ""
+        let number =
+            directory.lastIndex(of: ".").flatMap { Int(directory[directory.index(after: $0)...]) } ?? 1
         return max(0, number - 1)
     }
 
     /// Gives up what an instance has changed in its image's files. `mesh` sets the volumes that the image declares aside, and
-    /// removes the rest (`LeftChanges`).
+    /// removes the rest (`OrphanedChanges`).
     func forgetChanges(of name: WorkloadName) {
         let paths = files.paths
-        let folder = "\(paths.keptChangesFolder(name))/\(instanceNumber(of: name))"
+        let directory = "\(paths.managedChangesDirectory(name))/\(instanceNumber(of: name))"
         let left =
             "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
         // Aside at once: the next one of the name begins without them.
-        guard rename(folder, "\(paths.imageChangesFolder)/\(left)") == 0 else { return }
+        guard rename(directory, "\(paths.imageChangesDirectory)/\(left)") == 0 else { return }
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         // Nobody's child, since nobody waits for it.
-        ChildProcess.forkDetached { become(mesh: [MeshPaths.leftChangesVerb], with: places) }
+        ChildProcess.forkDetached { become(mesh: [MeshPaths.orphanedChangesSubcommand], with: places) }
     }
 
     /// Starts one of `mesh`'s commands, whose complaints go to the runner's log.

@@ -1,4 +1,4 @@
-// What launches have of their runner's environment: by which mesh's folders are found, and who its user is. All else
+// What launches have of their runner's environment: by which mesh's directories are found, and who its user is. All else
 // comes with each spec, so that nothing depends on who happened to start the runner.
 
 import CLinuxShims

@@ -1,4 +1,4 @@
-// Where the output of a kept workload goes: its program's into its log, its mesh-launch's into a file of the runner's.
+// Where the output of a managed workload goes: its program's into its log, its mesh-launch's into a file of the runner's.
 
 import Glibc
 import Identity
@@ -8,26 +8,26 @@ import Workloads
 enum Output {
     private static let bytesMaximum = 16 << 20
 
-    static func path(in folder: String) -> String { folder + "/output" }
+    static func path(in directory: String) -> String { directory + "/output" }
 
     /// For the next run, which adds to it; a long one is put aside first.
-    static func open(in folder: String) -> Int32 {
-        let path = path(in: folder)
+    static func open(in directory: String) -> Int32 {
+        let path = path(in: directory)
         var status = stat()
         if stat(path, &status) == 0, status.st_size > bytesMaximum { rename(path, path + ".1") }
         return Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
     }
 
     /// What was said last, which may be why a program has ended: by itself, or by its mesh-launch.
-    static func lastWords(of name: WorkloadName, _ files: ManagedFiles) -> String {
+    static func lastOutput(of name: WorkloadName, _ files: ManagedFiles) -> String {
         // Each of several instances writes to the first log that was free. That of an ended one closes with mesh's line.
-        let folder = files.paths.outputFolder(name)
-        let logs = FileBytes.names(in: folder).filter { Int($0) != nil }.map {
-            "\(folder)/\($0)/\(MeshPaths.outputName)"
+        let directory = files.paths.outputDirectory(name)
+        let logs = FileBytes.names(in: directory).filter { Int($0) != nil }.map {
+            "\(directory)/\($0)/\(MeshPaths.outputName)"
         }
         let closed = logs.filter { lines($0).last.flatMap { OutputLine($0) }?.stream == .mesh }
         let log = closed.max { written($0) < written($1) } ?? ""
-        let launcher = path(in: files.folder(name))
+        let launcher = path(in: files.directory(name))
         guard written(log) > written(launcher) else {
             return words(lines(launcher).last ?? [])
         }

@@ -14,10 +14,10 @@ extension Runner {
         in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement, _ placing: Placing,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
-        guard slot.number == 0, let entry = keeper.kept[slot], entry.placement.scope == placement.scope,
-            let spare = keeper.freeExtra(of: slot.workload)
+        guard slot.number == 0, let entry = supervisor.kept[slot], entry.placement.scope == placement.scope,
+            let spare = supervisor.freeExtra(of: slot.workload)
         else { return false }
-        guard let predecessor = keeper.predecessor(of: slot.workload) else {
+        guard let predecessor = supervisor.predecessor(of: slot.workload) else {
             if entry.isRunning, entry.isReady, entry.standing?.state != .unhealthy,
                 placing.placer.hasRoomBeside(slot.workload), mayRun(spec, beside: entry.spec),
                 move(slot, to: spare)
@@ -30,11 +30,11 @@ extension Runner {
             if !mayRun(spec, beside: predecessor.spec) { end(predecessor, isStop: false, at: now) }
             return false
         }
-        guard move(slot, to: spare), let failed = keeper.kept[spare] else { return false }
+        guard move(slot, to: spare), let failed = supervisor.kept[spare] else { return false }
         end(failed, isStop: false, at: now)
         guard move(predecessor.slot, to: slot) else { return false }
         try store(spec, as: slot.number, by: placement)
-        carryOut(keeper.update(slot, to: spec, by: placement, at: now))
+        carryOut(supervisor.update(slot, to: spec, by: placement, at: now))
         return true
     }
 
@@ -42,7 +42,7 @@ extension Runner {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
         // A program of the host may have any of its files to itself, which only its config can rule out.
-        if old.imageNames.isEmpty || !old.programs.isEmpty { return new.place.budget?.spared(of: 1) == 0 }
+        if old.imageNames.isEmpty || !old.programs.isEmpty { return new.placement.budget?.spared(of: 1) == 0 }
         // With the same image the next start takes over the files that this one has changed.
         let next = Set(new.imageNames.compactMap { new.images[$0] })
         return old.imageNames.allSatisfy { name in
@@ -54,11 +54,11 @@ extension Runner {
     private func move(_ slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard reloads[slot] == nil,
-            rename(files.at(slot.number).folder(name), files.at(other.number).folder(name)) == 0
+            rename(files.at(slot.number).directory(name), files.at(other.number).directory(name)) == 0
         else { return false }
-        let changes = files.paths.keptChangesFolder(name)
+        let changes = files.paths.managedChangesDirectory(name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
-        keeper.renumber(slot, to: other)
+        supervisor.renumber(slot, to: other)
         follow(slot, to: other)
         return true
     }
@@ -68,7 +68,7 @@ extension WorkloadSpec {
     /// Whether its config lets two instances share a host for a moment.
     fileprivate var mayRunTwice: Bool {
         guard let typed, !IdentityPattern.meshOwn.matches(workload) else { return false }
-        return !place.endsFirst && !place.isExclusive && !schedule.isSet && typed.publish.isEmpty
-            && typed.listen.isEmpty && typed.sockets.isEmpty && place.data == DataSettings()
+        return !placement.endsFirst && !placement.isExclusive && !schedule.isSet && typed.publish.isEmpty
+            && typed.listen.isEmpty && typed.sockets.isEmpty && placement.data == DataSettings()
     }
 }

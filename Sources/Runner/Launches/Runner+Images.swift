@@ -20,7 +20,7 @@ extension Runner {
     func noteMissingImages(of changed: Set<WorkloadName>, _ placing: Placing) {
         for name in changed.union(placing.facts.unprepared) {
             let spec = placing.order(of: name)?.spec
-            let isReplacing = keeper.instances(of: name).contains { entry in
+            let isReplacing = supervisor.instances(of: name).contains { entry in
                 entry.isRunning && entry.placement.scope == .domain
                     && entry.spec.launchVersion != spec?.launchVersion
             }
@@ -45,13 +45,14 @@ extension Runner {
                     name, because: "its image can't be fetched; see \(files.paths.runnerLog) there")
             }
             // Another host begins the new version, and fetches it itself.
-            let isLeaving = placing.placer.hostStatus.claims[Slot(name)]?.standing == .leaving
+            let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
             guard fetch.process == nil, fetch.due <= now, let spec = placing.order(of: name)?.spec else {
                 continue
             }
             let words = ["image", "pull"] + missingImages(of: spec)
             if !isLeaving,
-                let process = launch.run(mesh: words, with: spec.surroundings + spec.orderedImagesVariable)
+                let process = launch.run(
+                    mesh: words, with: spec.inheritedEnvironment + spec.orderedImagesVariable)
             {
                 fetch.process = process
                 let pidfd = mesh_pidfd_open(process)
@@ -84,7 +85,7 @@ extension WorkloadSpec {
             .compactMap { try? StoredImage(canonical: $0) }.first { digest == nil || $0.digest == digest }
     }
 
-    /// Whether it writes to a volume that stays on this host: a named one, a folder of the host, or one that its image declares.
+    /// Whether it writes to a volume that stays on this host: a named one, a directory of the host, or one that its image declares.
     func writesVolumes(_ paths: MeshPaths) -> Bool {
         (typed?.images ?? []).contains { settings in
             let writes = settings.volumes.contains { volume in

@@ -11,31 +11,31 @@ import Workloads
 extension Runner {
     /// The slots that have changes on the disk, and no instance.
     func findStrandedChanges() -> Set<Slot> {
-        let top = files.paths.imageChangesFolder + "/kept"
+        let top = files.paths.imageChangesDirectory + "/kept"
         var found: Set<Slot> = []
         for namespace in FileBytes.names(in: top) {
             for label in FileBytes.names(in: "\(top)/\(namespace)") {
                 guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
-                let numbers = FileBytes.names(in: files.paths.keptChangesFolder(name)).compactMap {
+                let numbers = FileBytes.names(in: files.paths.managedChangesDirectory(name)).compactMap {
                     UInt32($0)
                 }
                 found.formUnion(numbers.map { Slot(name, $0) })
             }
         }
-        return found.subtracting(keeper.kept.keys)
+        return found.subtracting(supervisor.kept.keys)
     }
 
     func giveUpStrandedChanges(_ placing: Placing) {
         for slot in strandedChanges {
             let name = slot.workload
-            guard keeper.kept[slot] == nil, own.works[name] == nil, let spec = placing.placer.specs[name]
+            guard supervisor.kept[slot] == nil, own.works[name] == nil, let spec = placing.placer.specs[name]
             else {
                 strandedChanges.remove(slot)
                 continue
             }
             guard
                 spec.isRemoved
-                    || spec.place.count != .eachHost && placing.placer.isServedElsewhere(name)
+                    || spec.placement.count != .eachHost && placing.placer.isServedElsewhere(name)
                         && !placing.placer.mayGet(slot)
             else { continue }
             strandedChanges.remove(slot)

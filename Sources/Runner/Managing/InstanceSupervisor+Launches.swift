@@ -42,13 +42,14 @@ extension InstanceSupervisor {
         at now: MonotonicTime
     ) -> MonotonicTime? {
         let health = entry.standing?.state
-        var signs: InstanceSigns = health == .unhealthy ? .unhealthy : []
+        var signs: InstanceFlags = health == .unhealthy ? .unhealthy : []
         defer { launch.signs = signs }
         guard let begun else {
             // Nothing tells the runner of a program's start.
-            return now + (now - since < .seconds(2) ? .milliseconds(10) : Limits.startedSpan)
+            return now + (now - since < .seconds(2) ? .milliseconds(10) : Limits.startedDuration)
         }
-        let (settled, proved) = (begun + Limits.startedSpan, begun + Limits.provingSpan)
+        let settled = begun + Limits.startedDuration
+        let proved = begun + Limits.provingDuration
         let isChecked = health != nil || entry.spec.readiness != nil
         signs.insert(.started)
         if health == .healthy { signs.insert(.healthy) }
@@ -70,7 +71,7 @@ extension InstanceSupervisor {
             return
         }
         let isClean = entry.lastEnd?.isClean ?? true
-        var signs: InstanceSigns = isClean ? [.started, .settled] : .ended
+        var signs: InstanceFlags = isClean ? [.started, .settled] : .ended
         if case .exited(code: 0, _)? = entry.lastEnd { signs.insert(.succeeded) }
         if entry.spec.schedule.isSet {
             // It waits for its time, which is all that it is to do.
@@ -85,9 +86,9 @@ extension InstanceSupervisor {
 
 extension Limits {
     /// A program that still runs after this time has started well.
-    package static let startedSpan = MonotonicTime.Span.milliseconds(200)
+    package static let startedDuration = MonotonicTime.Duration.milliseconds(200)
     /// A new version whose program has run for so long has proved itself, where no check says so earlier.
-    package static let provingSpan = MonotonicTime.Span.seconds(5)
+    package static let provingDuration = MonotonicTime.Duration.seconds(5)
     /// A program that has ended so often in a row is another host's to try, if there is one.
     static let failuresBeforeMove = 3
 }

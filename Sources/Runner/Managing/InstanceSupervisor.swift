@@ -3,12 +3,12 @@
 //
 // Theory of operation
 //
-//   idle ── due ──► running ── asked to end ──► ending ── patience over ──► SIGKILL
+//   idle ── due ──► running ── asked to end ──► ending ── timeout over ──► SIGKILL
 //    ▲                 │                           │
 //    └──── ended ──────┴───────────────────────────┘
 //
 //   A program that ends by itself is started again after a pause, which doubles with each end in a row, so that one
-//   that ends at once for ever costs next to nothing. One that ran for longer than the longest pause begins anew.
+//   that always ends at once costs next to nothing. One that ran for longer than the longest pause begins again.
 //   What was ended on purpose starts again without a pause, if at all.
 
 import Identity
@@ -19,7 +19,7 @@ package struct InstanceSupervisor: Sendable {
     package enum Order: Hashable, Sendable {
         case start(Slot)
         case signal(Slot, process: Int32, isLast: Bool)
-        /// Nothing of it runs any more, and its folder goes.
+        /// Nothing of it runs any more, and its directory goes.
         case remove(Slot)
         /// Ask whether it does its work, and say `checked`.
         case check(Slot, process: Int32, of: Question = .health)
@@ -27,7 +27,7 @@ package struct InstanceSupervisor: Sendable {
         case abandonCheck(Slot, of: Question = .health)
         /// Tell its sidecar whether callers are to find it.
         case tell(Slot, process: Int32, isReady: Bool)
-        /// End this one of its programs, which its launch then starts anew.
+        /// End this one of its programs, which its launch then starts again.
         case end(Slot, process: Int32, program: String)
     }
 
@@ -55,7 +55,9 @@ package struct InstanceSupervisor: Sendable {
         package var version: UInt64
 
         package init(_ scope: OrderScope, epoch: UInt64, version: UInt64) {
-            (self.scope, self.epoch, self.version) = (scope, epoch, version)
+            self.scope = scope
+            self.epoch = epoch
+            self.version = version
         }
     }
 
@@ -83,7 +85,7 @@ package struct InstanceSupervisor: Sendable {
     package internal(set) var kept: [Slot: Kept] = [:]
     /// Launches whose program is known to run, and since when.
     package var begun: [Int32: MonotonicTime] = [:]
-    /// Launches whose program was still there after `Limits.startedSpan`.
+    /// Launches whose program was still there after `Limits.startedDuration`.
     var lasting: Set<Int32> = []
     /// Slots that aren't started now, since their needs aren't met.
     package var held: Set<Slot> = []
@@ -98,7 +100,7 @@ package struct InstanceSupervisor: Sendable {
 
     // MARK: Specs
 
-    /// Runs an instance by this spec. A program that runs by an earlier one is started anew.
+    /// Runs an instance by this spec. A program that runs by an earlier one is started again.
     package mutating func keep(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
     ) -> [Order] {
@@ -111,7 +113,10 @@ package struct InstanceSupervisor: Sendable {
         }
         // A scheduled run goes on by the spec that it began with.
         let goesOn = spec.schedule.isSet && entry.spec.schedule.isSet && entry.isRunning
-        (entry.spec, entry.placement, entry.isWanted, entry.isForgotten) = (spec, placement, true, false)
+        entry.spec = spec
+        entry.placement = placement
+        entry.isWanted = true
+        entry.isForgotten = false
         guard goesOn else { return change(entry, at: now) }
         kept[slot] = entry
         return []
@@ -123,7 +128,8 @@ package struct InstanceSupervisor: Sendable {
     ) -> [Order] {
         guard var entry = kept[slot] else { return [] }
         let hadReadiness = entry.spec.readiness != nil
-        (entry.spec, entry.placement) = (spec, placement)
+        entry.spec = spec
+        entry.placement = placement
         defer { kept[slot] = entry }
         guard case .running(let process, _) = entry.phase else { return [] }
         let before = entry.watches
@@ -190,7 +196,7 @@ package struct InstanceSupervisor: Sendable {
             entry.changedAt = now
             return []
         case .running(let process, let since):
-            entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.patience)
+            entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.stopTimeout)
             entry.changedAt = now
             return [.signal(name, process: process, isLast: false)]
         case .ending: return []
@@ -260,18 +266,18 @@ package struct InstanceSupervisor: Sendable {
         let isAsked =
             entry.spec.readiness != nil
             && (question.isReadiness || entry.readiness == nil && question == .health)
-        let news = isAsked ? [Order.tell(name, process: process, isReady: entry.isReady)] : []
+        let updates = isAsked ? [Order.tell(name, process: process, isReady: entry.isReady)] : []
         if case .healthOf(let program) = question, isOver, let check = entry.watches[question]?.check,
             check.restarts
         {
             entry.watches[question] = HealthWatch(check, at: now)
-            return news + [.end(name, process: process, program: program)]
+            return updates + [.end(name, process: process, program: program)]
         }
         guard question == .health, isOver, entry.health?.check.restarts == true,
             entry.spec.restart != .never
-        else { return news }
+        else { return updates }
         entry.endsUnhealthy = entry.health?.health.reason
-        entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.patience)
+        entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.stopTimeout)
         entry.changedAt = now
         return [.signal(name, process: process, isLast: false)]
     }
@@ -339,19 +345,19 @@ extension InstanceSupervisor.Kept {
 
     /// For people who look.
     package func report(at now: MonotonicTime) -> ManagedWorkload {
-        var span = now - changedAt
+        var duration = now - changedAt
         let state: ManagedWorkload.State
         switch phase {
         case .running: state = .running
         case .ending: state = .ending
         case .idle(let due?):
             state = .waiting
-            span = due - now
+            duration = due - now
         case .idle(nil): state = isWanted ? .ended : .stopped
         }
         var workload = ManagedWorkload(
             workload: spec.workload, source: spec.source, state: state, process: phase.process ?? 0,
-            span: span, restarts: starts > 0 ? starts - 1 : 0, lastEnd: lastEnd?.text ?? "")
+            duration: duration, restarts: starts > 0 ? starts - 1 : 0, lastEnd: lastEnd?.text ?? "")
         workload.health = standing
         if case .running = phase { workload.isUnready = !isReady }
         workload.number = slot.number

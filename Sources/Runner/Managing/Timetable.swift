@@ -14,7 +14,7 @@ package struct Timetable: Sendable {
 
     private var entries: [WorkloadName: Entry] = [:]
     /// By which a clock may be put back without times coming again.
-    private static let patience = MonotonicTime.Span.seconds(3_600)
+    private static let timeout = MonotonicTime.Duration.seconds(3_600)
 
     package init() {}
 
@@ -30,7 +30,7 @@ package struct Timetable: Sendable {
             return false
         }
         guard entries[name]?.schedule != schedule else { return false }
-        let last = last.map { $0 > now + Timetable.patience ? now : $0 } ?? now
+        let last = last.map { $0 > now + Timetable.timeout ? now : $0 } ?? now
         entries[name] = Entry(schedule: schedule, last: last, next: schedule.next(after: last, offset))
         return true
     }
@@ -44,7 +44,7 @@ package struct Timetable: Sendable {
     package mutating func due(at now: WallTime, _ offset: Schedule.ZoneOffset) -> [WorkloadName] {
         var due: [WorkloadName] = []
         for (name, entry) in entries {
-            let isBack = entry.last > now + Timetable.patience
+            let isBack = entry.last > now + Timetable.timeout
             guard isBack || entry.next.map({ $0 <= now }) == true else { continue }
             if !isBack, entry.schedule.isDue(since: entry.last, at: now, offset) { due.append(name) }
             entries[name]?.last = now
@@ -84,7 +84,7 @@ extension InstanceSupervisor {
             case (.running(let process, let since), .replace):
                 entry.runsAgain = true
                 entry.changedAt = now
-                entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.patience)
+                entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.stopTimeout)
                 orders.append(.signal(entry.slot, process: process, isLast: false))
             case (.ending, .replace): entry.runsAgain = true
             case (_, .allow):

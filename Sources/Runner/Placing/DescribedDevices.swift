@@ -1,4 +1,4 @@
-// Whether this host has the devices that specs name by CDI. `mesh` reads the files, and is asked anew when they change.
+// Whether this host has the devices that specs name by CDI. `mesh` reads the files, and is asked again when they change.
 
 import Glibc
 import SystemIO
@@ -11,15 +11,18 @@ final class DescribedDevices {
 
     /// Why a device can't be had here; nil where it can.
     func obstacle(to name: String, _ paths: MeshPaths) -> String? {
-        let now = paths.deviceFolders.flatMap { folder in
-            FileBytes.names(in: folder).sorted().map { file -> String in
+        let now = paths.deviceDirectories.flatMap { directory in
+            FileBytes.names(in: directory).sorted().map { file -> String in
                 var status = stat()
-                stat("\(folder)/\(file)", &status)
+                stat("\(directory)/\(file)", &status)
                 return
-                    "\(folder)/\(file) \(status.st_size) \(status.st_ctim.tv_sec).\(status.st_ctim.tv_nsec)"
+                    "\(directory)/\(file) \(status.st_size) \(status.st_ctim.tv_sec).\(status.st_ctim.tv_nsec)"
             }
         }
-        if now != files { (files, answers) = (now, [:]) }
+        if now != files {
+            files = now
+            answers = [:]
+        }
         if answers[name] == nil, !files.isEmpty { answers[name] = DescribedDevices.ask(name) }
         guard let edits = answers[name], edits.failure.isEmpty else { return "no CDI file describes \(name)" }
         return edits.nodes.first { access($0.source, F_OK) != 0 }.map {
@@ -29,7 +32,7 @@ final class DescribedDevices {
 
     private static func ask(_ name: String) -> DeviceEdits? {
         guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/") else { return nil }
-        let words: [String] = [own[...slash] + "mesh", DeviceEdits.verb, name]
+        let words: [String] = [own[...slash] + "mesh", DeviceEdits.subcommand, name]
         return ChildProcess(words, descriptors: [.null(0)]).output(upTo: .max)
             .flatMap { DeviceEdits(canonical: $0.bytes) }
     }

@@ -36,9 +36,10 @@ struct Leases {
     }
 
     mutating func follow(_ works: [WorkloadName: PlacedList.Work], host: String, at now: MonotonicTime) {
-        (all, needed) = (all.filter { works[$0.key]?.place.data.lease != nil }, [:])
+        all = all.filter { works[$0.key]?.placement.data.lease != nil }
+        needed = [:]
         for (name, work) in works {
-            guard let origin = work.place.data.lease else { continue }
+            guard let origin = work.placement.data.lease else { continue }
             if all[name]?.record.origin != origin {
                 let bytes = FileBytes.read(file(name), limit: 1 << 16, followsLink: false) ?? []
                 let stored = (try? LeaseRecord(try CBOR(canonical: bytes))).flatMap {
@@ -60,13 +61,13 @@ struct Leases {
     ) throws(RunnerFailure) {
         guard var lease = all[name] else { return }
         var facts = facts
-        facts.mayChangeVoters = now >= savesAt + Limits.savingSpan
+        facts.mayChangeVoters = now >= savesAt + Limits.savingDuration
         let messages = message.map { lease.receive($0, facts, at: now) } ?? lease.advance(facts, at: now)
         if lease.record != all[name]?.record {
             guard now >= savesAt else { return }
             let former = savesAt
-            savesAt = now + Limits.leaseRenewalSpan / 2
-            try makeOwnDirectory(paths.leasesFolder)
+            savesAt = now + Limits.leaseRenewalInterval / 2
+            try makeOwnDirectory(paths.leasesDirectory)
             try checked(FileBytes.replace(file(name), with: lease.record.item.encoded()))
             savesAt = former
         }
@@ -91,7 +92,7 @@ struct Leases {
     }
 
     private func file(_ name: WorkloadName) -> String {
-        "\(paths.leasesFolder)/\(name.namespace).\(name.name)"
+        "\(paths.leasesDirectory)/\(name.namespace).\(name.name)"
     }
 }
 
@@ -118,8 +119,10 @@ extension Placing {
     }
 
     private func leaseFacts(_ name: WorkloadName, at now: MonotonicTime) -> Lease.Facts? {
-        guard let place = works[name]?.place, let record = leases.all[name]?.record else { return nil }
-        var facts = Lease.Facts(term: LeaseTerm(epoch: place.data.epoch, holder: place.home))
+        guard let placement = works[name]?.placement, let record = leases.all[name]?.record else {
+            return nil
+        }
+        var facts = Lease.Facts(term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
         let others = placer.others
         for other in others where placer.isAlive(other.host, at: now) {
             facts.living.insert(other.host)

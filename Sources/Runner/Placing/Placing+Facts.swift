@@ -8,23 +8,23 @@ import SystemIO
 import Workloads
 
 extension Placing {
-    func domainFacts(_ keeper: InstanceSupervisor, _ uses: VolumeUses, at now: MonotonicTime)
+    func domainFacts(_ supervisor: InstanceSupervisor, _ uses: VolumeUses, at now: MonotonicTime)
         -> HostPlacer.Facts
     {
-        if let due = store?.looksAt, due <= now {
+        if let due = store?.nextCheckAt, due <= now {
             look(at: now)
-            markFrozenDirectories(keeper)
-            for name in Set(keeper.kept.keys.map(\.workload)) { noteVolumes(of: name, keeper) }
+            markFrozenDirectories(supervisor)
+            for name in Set(supervisor.kept.keys.map(\.workload)) { noteVolumes(of: name, supervisor) }
         }
         var facts = facts
         if isShuttingDown { facts.duty = .drained }
         for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
         // A volume is there with the first start of its workload.
-        for entry in keeper.kept.values where entry.placement.scope == .domain && entry.isWanted {
+        for entry in supervisor.kept.values where entry.placement.scope == .domain && entry.isWanted {
             facts.volumes.formUnion(entry.spec.volumes)
         }
-        let running = keeper.kept.values.filter { $0.phase.process != nil }
+        let running = supervisor.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.times(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
         // Others hear at once of its instances, and that it lives; it decides once it has heard them.
@@ -34,7 +34,7 @@ extension Placing {
 
     /// Programs may have been installed or removed.
     private func look(at now: MonotonicTime) {
-        store?.looksAt = now + Limits.obstacleSpan
+        store?.nextCheckAt = now + Limits.obstacleDuration
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
         for spec in orders.values.compactMap(\.order.spec) {
@@ -42,8 +42,8 @@ extension Placing {
         }
     }
 
-    func noteVolumes(of name: WorkloadName, _ keeper: InstanceSupervisor) {
-        if keeper.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
+    func noteVolumes(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
+        if supervisor.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
             facts.volumeWriters.insert(name)
         } else {
             facts.volumeWriters.remove(name)
@@ -54,7 +54,8 @@ extension Placing {
     func measurePressure(at now: MonotonicTime) {
         pressure.note(PressureWatch.Reading(of: paths), at: now)
         if facts.details.pressure != pressure.pressure {
-            (facts.details.pressure, isOutdated) = (pressure.pressure, true)
+            facts.details.pressure = pressure.pressure
+            isOutdated = true
         }
     }
 
@@ -68,19 +69,19 @@ extension Placing {
         for path in spec.paths {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
-            } else if access(path.hasPrefix("/") ? path : "\(spec.folder)/\(path)", F_OK) != 0 {
+            } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {
                 return "\(path) isn't there"
             }
         }
         if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
         // mesh's own programs lie beside this one.
         guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
-        guard access(spec.folder, X_OK) == 0 else { return "the directory \(spec.folder) isn't there" }
-        let search = spec.surroundings.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
+        guard access(spec.directory, X_OK) == 0 else { return "the directory \(spec.directory) isn't there" }
+        let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
         for program in spec.programs {
             let places =
                 program.contains("/")
-                ? [program.hasPrefix("/") ? program : "\(spec.folder)/\(program)"]
+                ? [program.hasPrefix("/") ? program : "\(spec.directory)/\(program)"]
                 : search.split(separator: ":").map { "\($0)/\(program)" }
             guard places.contains(where: { access($0, X_OK) == 0 }) else {
                 return "the program \(program) isn't there"
@@ -94,7 +95,7 @@ extension Placing {
         if access(paths.rootKeyFile, F_OK) == 0 {
             return [IdentityPattern(namespace: .any, name: .any).description]
         }
-        let bytes = [paths.policyKeyFolder, paths.policyFolder].lazy.compactMap {
+        let bytes = [paths.policyKeyDirectory, paths.policyDirectory].lazy.compactMap {
             FileBytes.read(
                 $0 + "/placement.cert", limit: Limits.certificateBytesMaximum + 1, followsLink: false)
         }.first
@@ -106,5 +107,5 @@ extension Placing {
 
 extension Limits {
     /// How often a host looks whether it has the programs and files that specs name.
-    static let obstacleSpan = MonotonicTime.Span.seconds(10)
+    static let obstacleDuration = MonotonicTime.Duration.seconds(10)
 }

@@ -25,17 +25,17 @@ extension Placing {
         formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
     }
 
-    func fallBack(_ keeper: InstanceSupervisor, at now: MonotonicTime, _ log: (String) -> Void) {
+    func fallBack(_ supervisor: InstanceSupervisor, at now: MonotonicTime, _ log: (String) -> Void) {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
                 !placer.hasProved(name),
-                WallTime.current() < fallback.issuedAt + Limits.trialSpan
+                WallTime.current() < fallback.issuedAt + Limits.trialDuration
             else {
                 fallbacks[name] = nil
                 continue
             }
             guard let version = works[name]?.version,
-                let cause = keeper.failure(of: name, in: scope, by: version)
+                let cause = supervisor.failure(of: name, in: scope, by: version)
             else {
                 continue
             }

@@ -27,7 +27,8 @@ extension Placing {
 
     /// Nil also where the workload might not be able to run beside its data, and so would run nowhere.
     func obstacle(ofUntied spec: WorkloadSpec) -> String? {
-        guard spec.place.home.isEmpty, spec.place.conditions.isEmpty, spec.place.count != .eachHost,
+        guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
+            spec.placement.count != .eachHost,
             spec.paths.isEmpty, case let homes = homes(ofUntied: spec),
             case let hosts = Set(homes.values.joined()),
             let home = hosts.first, hosts.count == 1, home != host
@@ -36,14 +37,14 @@ extension Placing {
     }
 
     /// Marks the directories that such workloads read here. The status leaves those out, and the agent sets them aside.
-    func markFrozenDirectories(_ keeper: InstanceSupervisor) {
-        frozenReaders = frozenReaders.filter { keeper.kept[$0.key] != nil }
-        for entry in keeper.kept.values where entry.isWanted && entry.placement.scope == .domain {
+    func markFrozenDirectories(_ supervisor: InstanceSupervisor) {
+        frozenReaders = frozenReaders.filter { supervisor.kept[$0.key] != nil }
+        for entry in supervisor.kept.values where entry.isWanted && entry.placement.scope == .domain {
             for (volume, homes) in homes(ofUntied: entry.spec)
             where !homes.contains(host) && facts.details.record(of: volume) == nil {
                 frozenReaders[entry.slot] = volume
                 guard facts.volumes.remove(volume) != nil else { continue }
-                try? makeOwnDirectory(paths.volumeRecordsFolder)
+                try? makeOwnDirectory(paths.volumeRecordsDirectory)
                 try? FileBytes.replace(paths.frozenMark(of: volume), with: [])
             }
         }
@@ -55,9 +56,9 @@ extension Runner {
     func restartFrozenReaders(_ placing: Placing, at now: MonotonicTime) {
         for (slot, volume) in placing.frozenReaders where placing.facts.details.record(of: volume) != nil {
             placing.frozenReaders[slot] = nil
-            guard let entry = keeper.kept[slot], entry.isWanted, entry.isRunning else { continue }
+            guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { continue }
             log("\(slot) is restarted, since \(volume) is here now")
-            carryOut(keeper.restart(slot, at: now))
+            carryOut(supervisor.restart(slot, at: now))
         }
     }
 }

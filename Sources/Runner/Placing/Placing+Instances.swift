@@ -11,7 +11,7 @@ extension Runner {
         let shown = placing.facts.details.instances
         let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
         let wall = WallTime.current()
-        let entries = keeper.kept.values.filter {
+        let entries = supervisor.kept.values.filter {
             !$0.isForgotten && !IdentityPattern.meshOwn.matches($0.slot.workload)
         }
         let instances = entries.sorted { $0.slot < $1.slot }.prefix(Limits.shownInstancesMaximum).map {
@@ -21,7 +21,10 @@ extension Runner {
             if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
             return InstanceStatus(report, at: wall, after: former[entry.slot])
         }
-        if instances != shown { (placing.facts.details.instances, placing.isOutdated) = (instances, true) }
+        if instances != shown {
+            placing.facts.details.instances = instances
+            placing.isOutdated = true
+        }
     }
 }
 

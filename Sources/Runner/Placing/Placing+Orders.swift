@@ -59,7 +59,7 @@ extension Placing {
         keepFormer(bytes, of: try readWhole(bytes).key, at: now)
     }
 
-    /// An outline that was changed and signed anew would take the place of the spec.
+    /// An outline that was changed and signed again would take the place of the spec.
     private func readWhole(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try read(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
@@ -85,7 +85,10 @@ extension Placing {
 
     private func forget(_ name: WorkloadName) {
         let key = PlacementOrder.key(of: name)
-        (orders[key], formerOrders[key], works[name], fallbacks[name]) = (nil, nil, nil, nil)
+        orders[key] = nil
+        formerOrders[key] = nil
+        works[name] = nil
+        fallbacks[name] = nil
         facts.setbacks.removeAll { $0.workload == name }
         files.remove(key)
         files.remove(PlacementOrder.formerPrefix + key)
@@ -112,7 +115,7 @@ extension Placing {
         }
     }
 
-    /// The order for an instance that was found without one: an earlier release kept it, or the orders' folder is lost.
+    /// The order for an instance that was found without one: an earlier release kept it, or the orders' directory is lost.
     func restore(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
@@ -131,7 +134,7 @@ extension Placing {
     /// Follows changes of the trust bundle and of the revocations.
     func reviewOrders(at now: MonotonicTime) {
         guard store != nil, reviewsAt <= now, let trust = try? trust.current() else { return }
-        reviewsAt = now + Limits.heartbeatSpan / 2
+        reviewsAt = now + Limits.heartbeatInterval / 2
         for step in disputes.review(orders, trust, at: now) { carryOut(step, at: now) }
         let orphans = disputes.lastingOrphans(at: now).sorted().compactMap { key -> Setback? in
             guard let order = orders[key]?.order, let name = order.spec?.workload else { return nil }
@@ -199,17 +202,20 @@ extension Placing {
             placer.take(placed, isNew: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
             // Its volumes may have just been moved here.
-            if !spec.volumes.isEmpty { store?.looksAt = MonotonicTime.current() }
+            if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)
-            if !IdentityPattern.meshOwn.matches(spec.workload), let door = self.order(of: spec.workload.door)
+            if !IdentityPattern.meshOwn.matches(spec.workload),
+                let portRelay = self.order(of: spec.workload.portRelay)
             {
-                follow(door, isNew: false)
+                follow(portRelay, isNew: false)
             }
         case .remove(let name):
             var placed = PlacedSpec(workload: name, version: 0)
             placed.isRemoved = true
             placer.take(placed)
-            (works[name], facts.obstacles[name], fallbacks[name]) = (nil, nil, nil)
+            works[name] = nil
+            facts.obstacles[name] = nil
+            fallbacks[name] = nil
             scheduleUpdates(of: name, by: nil)
             changed.insert(name)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
@@ -226,16 +232,17 @@ extension Placing {
     private func work(of spec: WorkloadSpec, version: UInt64, isStopped: Bool) -> PlacedList.Work {
         var work = PlacedList.Work(spec.workload)
         work.version = version
-        (work.source, work.volumes, work.place, work.needs) = (
-            spec.source, spec.volumes, spec.place, spec.needs
-        )
-        if isStopped || isReplaced(spec) { work.place.count = .number(0) }
+        work.source = spec.source
+        work.volumes = spec.volumes
+        work.placement = spec.placement
+        work.needs = spec.needs
+        if isStopped || isReplaced(spec) { work.placement.count = .number(0) }
         // Its next run begins where the last one did.
-        if spec.schedule.isSet { work.place.endsFirst = true }
+        if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
             // With no other host to choose, a file for several hosts runs as it is. Only the labels that it has count.
-            work.place.conditions.removeAll { facts.labels[$0.label] == nil }
-            work.place.home = ""
+            work.placement.conditions.removeAll { facts.labels[$0.label] == nil }
+            work.placement.home = ""
         }
         return work
     }

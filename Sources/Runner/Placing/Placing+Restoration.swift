@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 extension HostRestoration {
-    /// Nil also where the file is of an issuer that this host had before it joined anew.
+    /// Nil also where the file is of an issuer that this host had before it joined again.
     init?(in file: String, _ paths: MeshPaths) {
         guard let bytes = FileBytes.read(file, limit: HostRestoration.bytesMaximum, followsLink: false) else {
             return nil
@@ -48,7 +48,7 @@ extension Runner {
         }
         leaveDomain()
         let now = MonotonicTime.current()
-        for entry in keeper.kept.values where entry.placement.scope == .domain {
+        for entry in supervisor.kept.values where entry.placement.scope == .domain {
             end(entry, isStop: false, at: now)
         }
         for (order, _) in own.orders.values {

@@ -11,7 +11,7 @@ import Workloads
 struct SealWatch {
     var sealing = OrderSealing(seed: Sealer.random())
     /// When keys, trust and the hosts of earlier releases are looked at next.
-    var looksAt = MonotonicTime(nanoseconds: 0)
+    var nextCheckAt = MonotonicTime(nanoseconds: 0)
     /// By the files of their certificates.
     fileprivate var keys: [String: ReaderKey] = [:]
     /// Those for which this host's status was sealed.
@@ -53,7 +53,7 @@ extension Placing {
 
     /// Whether this host has just come, and other hosts are about to seal orders for it.
     func awaitsKeys(at now: MonotonicTime) -> Bool {
-        guard let heardAt = store?.heardAt, now < heardAt + Limits.keyWaitSpan else { return false }
+        guard let heardAt = store?.heardAt, now < heardAt + Limits.keyWaitDuration else { return false }
         return orders.values.contains { $0.order.spec.map { $0.isOutline && mayRead($0.workload) } == true }
     }
 
@@ -78,8 +78,8 @@ extension Placing {
 
     func reviewSeals(at now: MonotonicTime) {
         guard store != nil else { return }
-        if seals.looksAt <= now {
-            seals.looksAt = now + Limits.heartbeatSpan / 2
+        if seals.nextCheckAt <= now {
+            seals.nextCheckAt = now + Limits.heartbeatInterval / 2
             readKeys()
             readEarlierHosts(at: now)
             for (key, value) in seals.sealing.takeRecords() { store?.write(key, value) }
@@ -99,8 +99,8 @@ extension Placing {
         guard let trust = try? trust.current() else { return }
         let paths = paths.withDomain
         var files = [(certificate: paths.issuerCertificateFile, key: paths.issuerKeyFile)]
-        for folder in Set([paths.policyKeyFolder, paths.policyFolder]).sorted() {
-            files.append((folder + "/placement.cert", folder + "/placement.key"))
+        for directory in Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted() {
+            files.append((directory + "/placement.cert", directory + "/placement.key"))
         }
         for file in files {
             let bytes = FileBytes.read(
@@ -112,8 +112,9 @@ extension Placing {
             else { continue }
             seals.keys[file.certificate] = ReaderKey(SigningKeyPair(seed: seed), certificate)
             guard certificate.kind == .issuer, certificate.contents.names != names else { continue }
-            (names, isOutdated) = (certificate.contents.names, true)
-            store?.looksAt = MonotonicTime.current()
+            names = certificate.contents.names
+            isOutdated = true
+            store?.nextCheckAt = MonotonicTime.current()
         }
         seals.sealing.use(files.compactMap { seals.keys[$0.certificate] }, trust, at: WallTime.current())
     }
@@ -140,5 +141,5 @@ extension Sealer {
 
 extension Limits {
     /// For so long after a host has begun to take part, `mesh` waits for the orders that it may read.
-    static let keyWaitSpan = MonotonicTime.Span.seconds(3)
+    static let keyWaitDuration = MonotonicTime.Duration.seconds(3)
 }

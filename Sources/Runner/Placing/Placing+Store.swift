@@ -25,7 +25,7 @@ struct SharedStore {
     fileprivate(set) var statuses: [String: HostStatus] = [:]
     fileprivate(set) var beatsAt = MonotonicTime(nanoseconds: 0)
     /// When the host's programs and volumes are looked at next.
-    var looksAt = MonotonicTime(nanoseconds: 0)
+    var nextCheckAt = MonotonicTime(nanoseconds: 0)
     fileprivate var beat: UInt64
     /// Whether another host's heartbeat woke the runner.
     fileprivate var hasHeardBeat = false
@@ -54,7 +54,7 @@ struct SharedStore {
     mutating func leave() { heardAt = nil }
 
     func decidesAt(after now: MonotonicTime) -> MonotonicTime {
-        heardAt.flatMap { $0 > now ? min($0, looksAt) : nil } ?? looksAt
+        heardAt.flatMap { $0 > now ? min($0, nextCheckAt) : nil } ?? nextCheckAt
     }
 }
 
@@ -83,16 +83,16 @@ extension Placing {
         isOutdated = true
         store?.missing.remove(key)
         if key.isEmpty {
-            store?.heardAt = now + Limits.meetingSpan
+            store?.heardAt = now + Limits.meetingDuration
             for key in store?.missing.sorted() ?? [] {
                 if let bytes = bytes(of: key) { store?.write(key, bytes) }
             }
             store?.missing = []
             announceRestoration()
-            seals.looksAt = now
+            seals.nextCheckAt = now
         } else if key.hasPrefix(OrderReaders.keyPrefix) {
             seals.sealing.hear(record: value, under: key, at: WallTime.current())
-            seals.looksAt = now
+            seals.nextCheckAt = now
         } else if key == HostRestoration.key(of: host) {
             hear(restoration: value)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
@@ -102,7 +102,9 @@ extension Placing {
                 log("\(key) can't be read, and that host gets no work from here; install the same mesh there")
                 return
             }
-            if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) { seals.looksAt = now }
+            if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) {
+                seals.nextCheckAt = now
+            }
             placer.take(status, at: now)
             if status.host == host {
                 // An earlier runner has written it, or another machine of this name.
@@ -125,7 +127,8 @@ extension Placing {
             return leases.hear(fields)
         }
         if placer.hear(host, beat: beat, Placing.usages(fields[2]), at: now) {
-            (isOutdated, seals.looksAt) = (true, now)
+            isOutdated = true
+            seals.nextCheckAt = now
         }
         reports.hear(fields[3], of: host)
         store?.hasHeardBeat = true
@@ -136,15 +139,17 @@ extension Placing {
         guard var store else { return }
         defer { self.store = store }
         // Hosts come to beat together, so that each wakes once for all.
-        let slack = store.hasHeardBeat ? Limits.heartbeatSpan / 4 : .milliseconds(0)
+        let slack = store.hasHeardBeat ? Limits.heartbeatInterval / 4 : .milliseconds(0)
         store.hasHeardBeat = false
         guard store.beatsAt <= now + slack else { return }
         store.beat += 1
-        store.beatsAt = now + placer.heartbeatSpan
+        store.beatsAt = now + placer.heartbeatInterval
         measurePressure(at: now)
         let stamp = VolumeUses.stamp(paths)
         if stamp != store.volumesStamp {
-            (store.volumesStamp, store.looksAt, isOutdated) = (stamp, now, true)
+            store.volumesStamp = stamp
+            store.nextCheckAt = now
+            isOutdated = true
         }
         let extras = [Placing.item(placer.usages), reports.own?.item ?? .null]
         store.write(SharedStore.beatKey, CBOR.array([.text(host), .unsigned(store.beat)] + extras).encoded())
@@ -161,5 +166,5 @@ extension Placing {
 
 extension Limits {
     /// The time that replicas of the store have to find each other, before one that has just begun believes what it hears.
-    static let meetingSpan = MonotonicTime.Span.seconds(1)
+    static let meetingDuration = MonotonicTime.Duration.seconds(1)
 }

@@ -86,7 +86,10 @@ final class Placing {
         _ scope: OrderScope, _ host: String, _ names: [IdentityPattern], _ paths: MeshPaths,
         _ log: (String) -> Void
     ) {
-        (self.scope, self.host, self.names, self.paths) = (scope, host, names, paths)
+        self.scope = scope
+        self.host = host
+        self.names = names
+        self.paths = paths
         let begun = UInt64(max(0, WallTime.current().milliseconds))
         placer = HostPlacer(host: host, begun: begun)
         files = OrderFiles(paths, scope)
@@ -97,7 +100,8 @@ final class Placing {
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
             // Reservations choose between hosts. The only one takes all that it is given.
-            (facts.capacity.memory, facts.capacity.processors) = (.max, .max)
+            facts.capacity.memory = .max
+            facts.capacity.processors = .max
         }
         loadOrders(log)
     }
@@ -130,7 +134,7 @@ final class Placing {
 
     /// Nothing where nothing has changed: heartbeats alone cost next to nothing.
     func decide(
-        _ launches: InstanceSupervisor.Launches, _ keeper: InstanceSupervisor, _ uses: VolumeUses,
+        _ launches: InstanceSupervisor.Launches, _ supervisor: InstanceSupervisor, _ uses: VolumeUses,
         at now: MonotonicTime
     ) -> [HostPlacer.Order] {
         files.retry(at: now)
@@ -143,13 +147,14 @@ final class Placing {
         var orders: [HostPlacer.Order] = []
         let due = MonotonicTime?.earlier(placer.next, decidesAt)
         if isOutdated || launches.all != decidedOn || due.map({ $0 <= now }) == true {
-            (isOutdated, decidedOn) = (false, launches.all)
+            isOutdated = false
+            decidedOn = launches.all
             orders = placer.decide(
-                launches.all, store == nil ? facts : domainFacts(keeper, uses, at: now), at: now)
+                launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
             showStatus()
             decidesAt = store?.decidesAt(after: now)
             // Given again should the runner not be able to follow.
-            if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatSpan) }
+            if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
         for time in [placer.next, decidesAt, launches.next, store?.beatsAt] { next = .earlier(next, time) }
         if store != nil { next = .earlier(next, seals.sealing.next) }
@@ -165,7 +170,10 @@ final class Placing {
     /// Needs that the other placer's workloads meet.
     func meetNeeds(by other: Placing) {
         let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isMet($0) })
-        if met != facts.metNeeds { (facts.metNeeds, isOutdated) = (met, true) }
+        if met != facts.metNeeds {
+            facts.metNeeds = met
+            isOutdated = true
+        }
     }
 
     // MARK: Answers to mesh

@@ -35,11 +35,12 @@ struct RedisReplies {
         return reply
     }
 
-    private func read(_ place: inout Int, depth: Int) throws(Malformed) -> Reply? {
-        guard let end = bytes[place...].firstIndex(of: UInt8(ascii: "\n")) else { return nil }
-        guard end > place + 1, bytes[end - 1] == UInt8(ascii: "\r") else { throw Malformed() }
-        let (kind, line) = (bytes[place], bytes[(place + 1)..<(end - 1)])
-        place = end + 1
+    private func read(_ index: inout Int, depth: Int) throws(Malformed) -> Reply? {
+        guard let end = bytes[index...].firstIndex(of: UInt8(ascii: "\n")) else { return nil }
+        guard end > index + 1, bytes[end - 1] == UInt8(ascii: "\r") else { throw Malformed() }
+        let kind = bytes[index]
+        let line = bytes[(index + 1)..<(end - 1)]
+        index = end + 1
         switch kind {
         case UInt8(ascii: "+"): return .text(Array(line))
         case UInt8(ascii: "-"): return .error(Array(line))
@@ -51,14 +52,14 @@ struct RedisReplies {
         guard number >= 0 else { return Reply.none }
         guard number <= RedisReplies.bytesMaximum else { throw Malformed() }
         if kind == UInt8(ascii: "$") {
-            guard bytes.count >= place + number + 2 else { return nil }
-            defer { place += number + 2 }
-            return .text(Array(bytes[place..<(place + number)]))
+            guard bytes.count >= index + number + 2 else { return nil }
+            defer { index += number + 2 }
+            return .text(Array(bytes[index..<(index + number)]))
         }
         guard depth < RedisReplies.depthMaximum else { throw Malformed() }
         var items: [Reply] = []
         for _ in 0..<number {
-            guard let item = try read(&place, depth: depth + 1) else { return nil }
+            guard let item = try read(&index, depth: depth + 1) else { return nil }
             items.append(item)
         }
         return .list(items)

@@ -11,7 +11,7 @@ extension Runner {
     func putFiles(of spec: WorkloadSpec) throws(RunnerFailure) {
         let spared = spec.frozenVolumes.filter { volume in
             var status = stat()
-            return lstat("\(files.paths.volumesFolder)/\(volume)", &status) == 0
+            return lstat("\(files.paths.volumesDirectory)/\(volume)", &status) == 0
                 || spec.typed?.writtenVolumes.contains(volume) == true
                 || [own, placing].contains {
                     $0?.works.values.contains { $0.volumes.contains(volume) } == true
@@ -24,19 +24,19 @@ extension Runner {
 
     /// A volume that came along, as it is where the file was applied.
     private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
-        let path = files.paths.volumeFolder(file.name, of: workload.namespace)
+        let path = files.paths.volumeDirectory(file.name, of: workload.namespace)
         guard FileBytes.read(path, limit: file.content.count, followsLink: false) != file.content else {
             return
         }
-        var folder = files.paths.volumeFolder("", of: workload.namespace)
-        try makeOwnDirectory(folder)
-        // Any user of an image may enter a volume's folders.
+        var directory = files.paths.volumeDirectory("", of: workload.namespace)
+        try makeOwnDirectory(directory)
+        // Any user of an image may enter a volume's directories.
         for part in file.name.split(separator: "/").dropLast() {
-            folder += part + "/"
-            mkdir(folder, 0o755)
+            directory += part + "/"
+            mkdir(directory, 0o755)
             var status = stat()
-            guard lstat(String(folder.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-                throw RunnerFailure("\(folder) is no directory", fix: "remove it: mesh volume remove")
+            guard lstat(String(directory.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
+                throw RunnerFailure("\(directory) is no directory", fix: "remove it: mesh volume remove")
             }
         }
         try checked(FileBytes.replace(path, with: file.content))

@@ -15,7 +15,7 @@ struct GatewayWatch {
     /// Workloads that are stopped or removed, and whose instances here have yet to end their connections.
     var ending: Set<WorkloadName> = []
     /// When its ports are looked at again; nil while all are open.
-    var looksAt: MonotonicTime?
+    var nextCheckAt: MonotonicTime?
     /// Its version and its launch, and since when they are these.
     fileprivate var seen: (version: UInt64?, process: Int32?)?
     fileprivate var seenAt = MonotonicTime(nanoseconds: 0)
@@ -25,16 +25,18 @@ extension Runner {
     /// To be called before the placers take the orders that have changed.
     func keepGateway(at now: MonotonicTime) {
         let placings = [placing, own].compactMap { $0 }
-        let ending = keeper.kept.values.filter { entry in
+        let ending = supervisor.kept.values.filter { entry in
             !entry.spec.published.isEmpty && entry.phase.process != nil
                 && !placings.contains { $0.goesOn(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
         if names != gateway.ending || placings.contains(where: { !$0.changed.isEmpty }) {
-            (gateway.isOutdated, gateway.ending) = (true, names)
+            gateway.isOutdated = true
+            gateway.ending = names
         }
         // One that is starting can't be reloaded yet.
-        if case .running(let process, _)? = keeper.kept[Slot(.gateway)]?.phase, keeper.begun[process] == nil,
+        if case .running(let process, _)? = supervisor.kept[Slot(.gateway)]?.phase,
+            supervisor.begun[process] == nil,
             placings.contains(where: { !$0.publishing.isEmpty })
         {
             return
@@ -54,10 +56,10 @@ extension Runner {
 
     /// Puts the gateway's ports into this host's status, by which `mesh apply` on any host knows whether they are open.
     func tellPorts(_ domain: Placing, at now: MonotonicTime) {
-        let entry = keeper.kept[Slot(.gateway)]
+        let entry = supervisor.kept[Slot(.gateway)]
         let seen = (entry?.placement.version, entry?.phase.process)
         let isNew = gateway.seen.map { $0 != seen } ?? true
-        guard isNew || gateway.looksAt.map({ $0 <= now }) == true else { return }
+        guard isNew || gateway.nextCheckAt.map({ $0 <= now }) == true else { return }
         let tried =
             entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
             .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
@@ -65,12 +67,16 @@ extension Runner {
         let ports = (entry?.spec.typed?.publish ?? []).map { line in
             GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)
         }
-        if isNew { (gateway.seen, gateway.seenAt) = (seen, now) }
+        if isNew {
+            gateway.seen = seen
+            gateway.seenAt = now
+        }
         let isOpening = ports.contains { $0.result == nil } && now - gateway.seenAt < .seconds(5)
-        let pause: MonotonicTime.Span = isOpening ? .milliseconds(50) : .seconds(1)
-        gateway.looksAt = ports.allSatisfy { $0.result == 0 } ? nil : now + pause
+        let pause: MonotonicTime.Duration = isOpening ? .milliseconds(50) : .seconds(1)
+        gateway.nextCheckAt = ports.allSatisfy { $0.result == 0 } ? nil : now + pause
         if domain.facts.details.ports != ports {
-            (domain.facts.details.ports, domain.isOutdated) = (ports, true)
+            domain.facts.details.ports = ports
+            domain.isOutdated = true
         }
     }
 }
@@ -88,11 +94,11 @@ extension Placing {
         }
     }
 
-    /// Whether it is a door that is ordered for hosts of earlier releases alone, since a gateway opens its ports here.
+    /// Whether it is a port relay that is ordered for hosts of earlier releases alone, since a gateway opens its ports here.
     func isReplaced(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
-                order.spec.map { !$0.published.isEmpty && $0.workload.door == spec.workload } ?? false
+                order.spec.map { !$0.published.isEmpty && $0.workload.portRelay == spec.workload } ?? false
             }
     }
 }

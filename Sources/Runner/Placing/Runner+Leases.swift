@@ -13,7 +13,7 @@ extension Runner {
         if placing.leases.isOutdated { placing.leases.follow(placing.works, host: placing.host, at: now) }
         defer { placing.leases.isOutdated = false }
         guard placing.leases.isOutdated || !placing.leases.all.isEmpty else { return }
-        let running = keeper.kept.values.filter { $0.phase.process != nil }
+        let running = supervisor.kept.values.filter { $0.phase.process != nil }
         placing.tendLeases(running: Set(running.map(\.slot.workload)), at: now, log)
         for entry in running where entry.placement.scope == .domain {
             enforceLease(on: entry, placing, at: now)
@@ -23,9 +23,9 @@ extension Runner {
     /// The slots that may not start now.
     func slotsWithoutLease(at now: MonotonicTime) -> [Slot] {
         guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
-        return keeper.kept.keys.filter { slot in
+        return supervisor.kept.keys.filter { slot in
             leases.needed[slot.workload] != nil
-                && leases.deadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalSpan } != true
+                && leases.deadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalInterval } != true
         }
     }
 
@@ -42,7 +42,7 @@ extension Runner {
         return ["\(LeaseFile.variableName)=\(path)"]
     }
 
-    /// Call it before the keeper hears of a launch's end. An end by the deadline is no failure of the program's.
+    /// Call it before the supervisor hears of a launch's end. An end by the deadline is no failure of the program's.
     func endLease(of slot: Slot, at now: MonotonicTime) {
         guard let deadline = leaseDeadline(of: slot) else { return }
         if deadline <= now { restart(slot, because: "its lease has run out", at: now) }
@@ -52,7 +52,8 @@ extension Runner {
 
     private func enforceLease(on entry: InstanceSupervisor.Kept, _ placing: Placing, at now: MonotonicTime) {
         guard let process = entry.phase.process else { return }
-        let (slot, name) = (entry.slot, entry.slot.workload)
+        let slot = entry.slot
+        let name = entry.slot.workload
         guard let needed = placing.leases.needed[name] else {
             // `takeover` was switched off, or the workload was removed and has its usual time to end.
             if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
@@ -66,12 +67,12 @@ extension Runner {
         }
         let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
         // A later deadline might reach the launcher too late.
-        if told <= now + LeaseFile.readingSpan || successor != nil {
+        if told <= now + LeaseFile.readingDuration || successor != nil {
             restart(
                 slot, because: successor.map { "\($0) has taken over" } ?? "its lease has run out", at: now)
             kill(process, SIGKILL)
         } else if told == LeaseFile.never {
-            tell(slot, deadline: deadline ?? now + Limits.leaseSpan)
+            tell(slot, deadline: deadline ?? now + Limits.leaseDuration)
         } else if let deadline, deadline > told {
             tell(slot, deadline: deadline)
         }
@@ -79,9 +80,9 @@ extension Runner {
 
     /// It starts again once it has a lease, whatever its `restart` says.
     private func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
-        guard let entry = keeper.kept[slot], entry.isWanted, entry.isRunning else { return }
+        guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("\(slot) is stopped: \(reason)")
-        carryOut(keeper.restart(slot, at: now))
+        carryOut(supervisor.restart(slot, at: now))
     }
 
     /// Nil for a launch that watches none. It may be that of an earlier runner.

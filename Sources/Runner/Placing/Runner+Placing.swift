@@ -8,14 +8,14 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Has the placers decide, and the keeper follow, until nothing more is to be done now.
+    /// Has the placers decide, and the supervisor follow, until nothing more is to be done now.
     func settle() {
         if let replacement = placing?.replacement { standDown(for: replacement) }
-        keeper.lasting.formIntersection(keeper.begun.keys)
+        supervisor.lasting.formIntersection(supervisor.begun.keys)
         // An order that can't be followed comes again and again.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
-            for entry in keeper.kept.values {
+            for entry in supervisor.kept.values {
                 guard case .running(let process, _) = entry.phase else { continue }
                 noteBegin(process)
                 confirmBegin(process, at: now)
@@ -31,26 +31,27 @@ extension Runner {
                 own.meetNeeds(by: placing)
                 tellStore(placing, at: now)
             }
-            keeper.held = own.placer.held.union(placing?.placer.held ?? []).union(slotsWithoutLease(at: now))
-            let orders = keeper.orders(at: MonotonicTime.current())
+            supervisor.held = own.placer.held.union(placing?.placer.held ?? []).union(
+                slotsWithoutLease(at: now))
+            let orders = supervisor.orders(at: MonotonicTime.current())
             carryOut(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
     }
 
     private func place(_ placing: Placing, at now: MonotonicTime) -> Bool {
-        placing.fallBack(keeper, at: now, log)
+        placing.fallBack(supervisor, at: now, log)
         let changed = placing.changed
         placing.changed = []
         if !changed.isEmpty { gateway.isOutdated = true }
         for name in changed { takeOver(name, placing, at: now) }
         if placing.scope == .domain {
             noteMissingImages(of: changed, placing)
-            for name in changed { placing.noteVolumes(of: name, keeper) }
+            for name in changed { placing.noteVolumes(of: name, supervisor) }
         }
-        carryOut(keeper.endPredecessors(at: now))
-        let launches = keeper.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
-        let orders = placing.decide(launches, keeper, volumeUses, at: now)
+        carryOut(supervisor.endPredecessors(at: now))
+        let launches = supervisor.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
+        let orders = placing.decide(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {
             case .start(let slot, let epoch, let version):
@@ -75,29 +76,29 @@ extension Runner {
         guard let relay, case .client(let client)? = sources[relay] else { return }
         if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
         for (key, value) in placing.takeUpdates() {
-            // A relay that doesn't listen ends, and the next one hears all anew.
+            // A relay that doesn't listen ends, and the next one hears all again.
             if !client.send(.tell(key: key, value: value)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
         }
     }
 
     /// Notes when a launch's program runs, and not only the steps before it, such as the fetching of an image.
     private func noteBegin(_ process: pid_t) {
-        guard keeper.begun[process] == nil,
-            Preparing.hasBegun(below: process) || instances.isOpenGateway(process),
+        guard supervisor.begun[process] == nil,
+            PreparationRun.hasBegun(below: process) || instances.isOpenGateway(process),
             instances.orders(of: process) != nil
         else { return }
-        keeper.begun[process] = MonotonicTime.current()
+        supervisor.begun[process] = MonotonicTime.current()
     }
 
     /// A launcher outlives its program, by seconds on a busy host. That time mustn't count as a good start.
     private func confirmBegin(_ process: pid_t, at now: MonotonicTime) {
-        guard let begun = keeper.begun[process], begun + Limits.startedSpan <= now,
-            !keeper.lasting.contains(process)
+        guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
+            !supervisor.lasting.contains(process)
         else { return }
-        if Preparing.hasEnded(below: process), instances.configuration(of: process)?.isGateway != true {
-            keeper.begun[process] = now
+        if PreparationRun.hasEnded(below: process), instances.configuration(of: process)?.isGateway != true {
+            supervisor.begun[process] = now
         } else {
-            keeper.lasting.insert(process)
+            supervisor.lasting.insert(process)
         }
     }
 
@@ -106,7 +107,7 @@ extension Runner {
     private func hold(
         _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: Placing, at now: MonotonicTime
     ) {
-        let entry = keeper.kept[slot]
+        let entry = supervisor.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
             case .run(let spec, _, let turn)? = placing.order(of: slot.workload)?.subject, !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
@@ -125,11 +126,11 @@ extension Runner {
         log("\(slot) runs here from now on")
         if entry?.isWanted != true { recordArrival(of: slot, placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
-        explainEnd(of: keeper.kept[slot], isRestart ? "it is restarted" : "it was changed")
-        carryOut(keeper.keep(spec, as: slot.number, by: placement, at: now))
+        explainEnd(of: supervisor.kept[slot], isRestart ? "it is restarted" : "it was changed")
+        carryOut(supervisor.keep(spec, as: slot.number, by: placement, at: now))
         schedule(spec)
         // `mesh restart` runs a scheduled one at once.
-        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(keeper.restart(slot, at: now)) }
+        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(supervisor.restart(slot, at: now)) }
     }
 
     /// Has instances follow a new order where that needs no new start.
@@ -137,7 +138,7 @@ extension Runner {
         guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
-        for entry in keeper.instances(of: name)
+        for entry in supervisor.instances(of: name)
         where entry.placement.scope == placing.scope && entry.isWanted && entry.spec != spec {
             guard
                 entry.placement.version == version
@@ -150,8 +151,8 @@ extension Runner {
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
                 log("\(entry.slot) has changed, which isn't on the disk: \(error)")
             }
-            carryOut(keeper.update(entry.slot, to: spec, by: placement, at: now))
-            if !follows { carryOut(keeper.restart(entry.slot, at: now)) }
+            carryOut(supervisor.update(entry.slot, to: spec, by: placement, at: now))
+            if !follows { carryOut(supervisor.restart(entry.slot, at: now)) }
             schedule(spec)
         }
     }
@@ -167,7 +168,7 @@ extension Runner {
     // MARK: Ends
 
     private func end(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
-        guard let entry = keeper.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
+        guard let entry = supervisor.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
             return
         }
         log("\(slot) ends here: \(why)")
@@ -176,7 +177,7 @@ extension Runner {
         explainEnd(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
         end(entry, isStop: isStop, at: now)
         // Predecessors, and runs beside others by a schedule, go with the last of them.
-        let entries = keeper.instances(of: slot.workload).filter(\.isWanted)
+        let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtra) else { return }
         for entry in entries { end(entry, isStop: false, at: now) }
     }
@@ -184,12 +185,12 @@ extension Runner {
     func end(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
         // Should the runner end before the program does, the next one goes on ending it.
         try? files.at(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
-        carryOut(isStop ? keeper.stop(entry.slot, at: now) : keeper.forget(entry.slot, at: now))
+        carryOut(isStop ? supervisor.stop(entry.slot, at: now) : supervisor.forget(entry.slot, at: now))
     }
 
     /// A stopped instance goes once its workload is removed, or runs again without it.
     private func forgetStopped(_ placing: Placing, at now: MonotonicTime) {
-        for entry in keeper.kept.values
+        for entry in supervisor.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
             let name = entry.slot.workload
             let isRemoved = placing.placer.specs[name]?.isRemoved == true
@@ -197,7 +198,7 @@ extension Runner {
             else {
                 continue
             }
-            carryOut(keeper.forget(entry.slot, at: now))
+            carryOut(supervisor.forget(entry.slot, at: now))
         }
     }
 }

@@ -7,7 +7,7 @@ import Workloads
 
 extension Runner {
     func beginHandOver(at now: MonotonicTime) {
-        handsOverUntil = now + Limits.handOverSpan
+        handsOverUntil = now + Limits.handOverDuration
         placing?.isShuttingDown = true
     }
 
@@ -17,7 +17,7 @@ extension Runner {
             return true
         }
         let placer = placing.placer
-        return !placer.hostStatus.claims.contains { slot, claim in
+        return !placer.hostStatus.assignments.contains { slot, claim in
             claim.standing != .completed && placing.works[slot.workload]?.home.isEmpty == true
                 && placer.answers(to: slot.workload).contains { $0.host != placing.host && $0.isWilling }
         }
@@ -26,5 +26,5 @@ extension Runner {
 
 extension Limits {
     /// With the time that programs have to end, this is within the stop timeout of the runner's unit.
-    static let handOverSpan = MonotonicTime.Span.seconds(45)
+    static let handOverDuration = MonotonicTime.Duration.seconds(45)
 }

@@ -44,7 +44,8 @@ struct TrustOnDisk {
             }
         }
         let next = OrderTrust(bundle: bundle, revoked: policies.revokedKeyIDs)
-        (stamp, trust) = (found, next)
+        stamp = found
+        trust = next
         return next
     }
 }
@@ -53,7 +54,7 @@ extension MeshPaths {
     /// With the domain where it lies now: a node for all users may come and go while a runner lives.
     var withDomain: MeshPaths {
         var paths = self
-        if SharedFolder.isReached(MeshPaths.systemNodeFolder, by: nodeFolder) {
+        if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
             paths.domain = MeshPaths.systemDomain
         }
         return paths

@@ -13,17 +13,17 @@ struct Scaling {
 
 extension Runner {
     func scale(at now: MonotonicTime) {
-        let entries = keeper.kept.values.filter { $0.spec.place.range != nil }
+        let entries = supervisor.kept.values.filter { $0.spec.placement.range != nil }
         guard !entries.isEmpty else {
             if scaling.next != nil { scaling = Scaling() }
             return
         }
         guard scaling.next.map({ $0 <= now }) ?? true else { return }
-        scaling.next = now + Limits.usageSpan
+        scaling.next = now + Limits.usageDuration
         var seen: Set<Slot> = []
         for entry in entries {
             // What a program does before it is ready says nothing of its work.
-            guard case .running(let process, _) = entry.phase, entry.isReady, keeper.begun[process] != nil
+            guard case .running(let process, _) = entry.phase, entry.isReady, supervisor.begun[process] != nil
             else {
                 continue
             }
@@ -33,7 +33,7 @@ extension Runner {
         scaling.watch.keep(only: seen)
         own.placer.usages = scaling.watch.usages
         placing?.placer.usages = scaling.watch.usages.filter {
-            keeper.kept[$0.key]?.placement.scope == .domain
+            supervisor.kept[$0.key]?.placement.scope == .domain
         }
     }
 

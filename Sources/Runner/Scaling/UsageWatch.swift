@@ -43,6 +43,6 @@ struct UsageWatch {
 
 extension Limits {
     /// How often the use of instances is looked at, whose number goes by it.
-    static let usageSpan = MonotonicTime.Span.seconds(5)
-    static let usageWindow = MonotonicTime.Span.seconds(16)
+    static let usageDuration = MonotonicTime.Duration.seconds(5)
+    static let usageWindow = MonotonicTime.Duration.seconds(16)
 }

@@ -10,11 +10,12 @@ import Workloads
 extension Runner {
     /// Follows a spec's schedule from now on, or from where an earlier runner was.
     func schedule(_ spec: WorkloadSpec, since last: WallTime? = nil) {
-        let (schedule, now) = (spec.zoned(spec.schedule), WallTime.current())
+        let schedule = spec.zoned(spec.schedule)
+        let now = WallTime.current()
         let isNew = timetable.take(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
         // From here on times are made up for, whatever becomes of this runner.
         guard isNew, last == nil else { return }
-        for entry in keeper.instances(of: spec.workload) {
+        for entry in supervisor.instances(of: spec.workload) {
             files.at(entry.slot.number).note(now, of: spec.workload)
         }
     }
@@ -23,8 +24,8 @@ extension Runner {
     func startScheduled() {
         let now = WallTime.current()
         for name in timetable.due(at: now, TimeZones.offset) {
-            for entry in keeper.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
-            let (orders, isLeftOut) = keeper.timeCame(for: name, at: MonotonicTime.current())
+            for entry in supervisor.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
+            let (orders, isLeftOut) = supervisor.timeCame(for: name, at: MonotonicTime.current())
             if isLeftOut { log("\(name) still runs, and this time is left out") }
             carryOut(orders)
         }
@@ -34,11 +35,11 @@ extension Runner {
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && handsOverUntil == nil }
         return ([timetable] + heard.map(\.updates.timetable)).compactMap(\.next).min()
-            .map { now + min(WallTime.current().span(until: $0), .seconds(60)) }
+            .map { now + min(WallTime.current().duration(until: $0), .seconds(60)) }
     }
 
     func reports() -> [ManagedWorkload] {
-        keeper.kept.values.sorted { $0.slot < $1.slot }.map { entry in
+        supervisor.kept.values.sorted { $0.slot < $1.slot }.map { entry in
             var report = entry.report(at: MonotonicTime.current())
             if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
             report.scale = scale(of: report)
@@ -50,10 +51,10 @@ extension Runner {
 extension ManagedFiles {
     /// Keeps up to when the workload's schedule was followed.
     func note(_ time: WallTime, of name: WorkloadName) {
-        TimeFile.note(time, in: folder(name) + "/time")
+        TimeFile.note(time, in: directory(name) + "/time")
     }
 
-    func time(of name: WorkloadName) -> WallTime? { TimeFile.time(in: folder(name) + "/time") }
+    func time(of name: WorkloadName) -> WallTime? { TimeFile.time(in: directory(name) + "/time") }
 }
 
 extension WorkloadSpec {
@@ -61,7 +62,7 @@ extension WorkloadSpec {
     func zoned(_ times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
-        let zone = surroundings.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }
+        let zone = inheritedEnvironment.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }
         times.zone = zone.flatMap { try? ConfigurationGrammar.timeZone($0) }
         return times
     }

@@ -22,7 +22,7 @@ extension Placing {
 
     /// - Parameter order: nil where the workload is stopped or removed.
     func scheduleUpdates(of name: WorkloadName, by order: PlacementOrder?) {
-        let schedule = order?.spec.map { $0.zoned($0.place.update) } ?? Schedule()
+        let schedule = order?.spec.map { $0.zoned($0.placement.update) } ?? Schedule()
         let last =
             schedule.isSet
             ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
@@ -45,12 +45,12 @@ extension Runner {
             }
         }
         guard placing.updates.running == nil, !placing.updates.due.isEmpty else { return }
-        let due = placing.updates.due.sorted().filter { placing.works[$0]?.place.update.isSet == true }
+        let due = placing.updates.due.sorted().filter { placing.works[$0]?.placement.update.isSet == true }
         placing.updates.due = []
         guard let first = due.first.flatMap({ placing.order(of: $0)?.spec }) else { return }
         let places = ["--runtime-dir", files.paths.runtime, "--state-dir", files.paths.state]
         let words = ["image", "update", "--once"] + places + due.map(\.description)
-        guard let process = launch.run(mesh: words, with: first.surroundings) else { return }
+        guard let process = launch.run(mesh: words, with: first.inheritedEnvironment) else { return }
         placing.updates.running = (process, due)
         let pidfd = mesh_pidfd_open(process)
         watch(pidfd, as: .update(placing, pidfd: pidfd))

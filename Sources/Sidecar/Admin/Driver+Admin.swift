@@ -63,7 +63,7 @@ extension Driver {
 
     private func flowsAnswer() -> AdminResponse {
         let now = Now.current()
-        let outside = door?.look() ?? []
+        let outside = portProxy?.look() ?? []
         let live = core.liveFlows(at: now) + outside.compactMap { core.record(of: $0, at: now) }
         return .json { json in
             json.member("flows", array: live) { writer, record in
@@ -109,7 +109,8 @@ extension Driver {
             RecordSweeper.note(new.rights, in: paths)
             do {
                 try FileBytes.replace(
-                    instanceFolder + "/" + MeshPaths.configurationName, with: new.encoded(), isDurable: false)
+                    instanceDirectory + "/" + MeshPaths.configurationName, with: new.encoded(),
+                    isDurable: false)
             } catch {
                 logger.error("the reloaded configuration isn't saved for a replaced sidecar: \(error)")
             }

@@ -57,7 +57,7 @@ extension Driver {
     }
 
     private static func write(_ certificate: Certificate, at now: WallTime, to json: inout JSONWriter) {
-        let life = CertificateLife(of: certificate)
+        let life = CertificateLifetime(of: certificate)
         json.member("kind", "\(certificate.kind)")
         json.member("identity", certificate.identity?.description)
         json.member("key_id", hex: certificate.signingKey.keyID)
@@ -134,7 +134,7 @@ extension Driver {
             "1 where a certificate has passed 66 % of its life and isn't renewed."
         ) { family in
             for one in chain where one.kind != .root {
-                let isOverdue = CertificateLife(of: one).isAlarming(at: now)
+                let isOverdue = CertificateLifetime(of: one).isAlarming(at: now)
                 family.sample([("certificate", "\(one.kind)")], isOverdue ? 1 : 0)
             }
         }

@@ -12,7 +12,7 @@ extension Driver {
         json.member("host", known.host)
         json.member("zone", known.zone?.name)
         json.member("version", known.version)
-        json.member("near", "\(known.nearness)")
+        json.member("near", "\(known.locality)")
         if let latency = known.latency { json.member("latency_us", latency.nanoseconds / 1000) }
         json.member("flows", known.open)
         json.member("taken", known.taken)

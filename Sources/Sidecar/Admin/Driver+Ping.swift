@@ -53,7 +53,7 @@ extension Driver {
         // Nobody waits for the others: what they answer is told from then on.
         for other in view?.instances ?? [] where other.link != id { links[other.link]?.ping { _ in } }
         var isAnswered = false
-        let finish = { [unowned self] (roundTrip: MonotonicTime.Span?) in
+        let finish = { [unowned self] (roundTrip: MonotonicTime.Duration?) in
             guard !isAnswered else { return }
             isAnswered = true
             answer(pingAnswer(name, roundTrip: roundTrip))
@@ -63,7 +63,7 @@ extension Driver {
         loop.scheduleTask(in: Driver.pongTimeout) { bound.value(nil) }
     }
 
-    private func pingAnswer(_ name: WorkloadName, roundTrip: MonotonicTime.Span?) -> AdminResponse {
+    private func pingAnswer(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
         let view = core.view(of: name, at: Now.current())
         let link = view?.session.flatMap { links[$0.link] }
         return .json { json in

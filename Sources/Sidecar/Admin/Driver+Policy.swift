@@ -12,7 +12,7 @@ import Transport
 import Workloads
 
 extension Driver {
-    private var policyPath: String { instanceFolder + "/" + MeshPaths.policyName }
+    private var policyPath: String { instanceDirectory + "/" + MeshPaths.policyName }
 
     /// What a sidecar that this one replaces has left.
     func readPolicy() {
@@ -89,7 +89,7 @@ extension Driver {
     func begin(_ head: PolicyHead) {
         var change = PolicyChange(head: head, at: handledSince)
         for cut in recentCuts where change.causes(endAt: cut.time) {
-            change.add(cut.flow, after: MonotonicTime.Span(nanoseconds: 0))
+            change.add(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))
         }
         // Each is counted by one change only, however soon another follows.
         recentCuts = []
@@ -115,7 +115,7 @@ extension Driver {
             change.head.write(to: &json)
             json.member("boottime_ns", change.adoptedAt.nanoseconds)
             json.member("flows_cut", change.flowCount)
-            json.member("last_cut_us", change.span.nanoseconds / 1000)
+            json.member("last_cut_us", change.duration.nanoseconds / 1000)
             json.member("cut", strings: change.flows.map(\.description))
         }
     }

@@ -17,10 +17,10 @@ import Workloads
 
 extension Driver {
     /// For requests that are under way, and for a leader's handover. New connections wait meanwhile.
-    private static let lastRequestsSpan = TimeAmount.milliseconds(300)
-    private static let gatewayDrainSpan = TimeAmount.hours(24)
+    private static let lastRequestsDuration = TimeAmount.milliseconds(300)
+    private static let gatewayDrainDuration = TimeAmount.hours(24)
 
-    private var handsOver: Bool { isGateway && launcherSpeech >= LaunchSpeech.handingOver }
+    private var handsOver: Bool { isGateway && launcherSpeech >= LaunchProtocolLevel.handingOver }
 
     /// `GET`: the facts by which a replacement is planned.
     func describeReplacement(_ answer: @escaping (AdminResponse) -> Void) {
@@ -28,7 +28,7 @@ extension Driver {
             answer(
                 .json {
                     $0.member("hands_over", handsOver)
-                    $0.member("keeps_listeners", launcherSpeech >= LaunchSpeech.keeping)
+                    $0.member("keeps_listeners", launcherSpeech >= LaunchProtocolLevel.keeping)
                     $0.member("withheld", core.isUnready)
                     $0.member("role", role)
                 })
@@ -63,8 +63,10 @@ extension Driver {
         // An eventual replica goes on under its name, and needs no farewell.
         let isStrong = stateFounding != nil
         if isStrong { leaveState() }
-        func isQuiet() -> Bool { flows.isEmpty && !(isStrong && leadsState) && door?.look().isEmpty != false }
-        wait(until: .now() + Driver.lastRequestsSpan, for: isQuiet, then: stopAtOnce)
+        func isQuiet() -> Bool {
+            flows.isEmpty && !(isStrong && leadsState) && portProxy?.look().isEmpty != false
+        }
+        wait(until: .now() + Driver.lastRequestsDuration, for: isQuiet, then: stopAtOnce)
     }
 
     private func handOver() {
@@ -72,7 +74,7 @@ extension Driver {
         admin?.close()
         admin = nil
         tellLauncher(.handsOver)
-        let deadline = NIODeadline.now() + Driver.gatewayDrainSpan
+        let deadline = NIODeadline.now() + Driver.gatewayDrainDuration
         // The last clients that were accepted are still on their way to this loop.
         loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in
             wait(until: deadline, every: .seconds(1), for: { [self] in clients.isEmpty }, then: finish)
@@ -80,7 +82,7 @@ extension Driver {
     }
 
     private func stopTakingClients() {
-        door?.stopAccepting()
+        portProxy?.stopAccepting()
         for socket in publishedDatagrams.keys { socketEvents.unwatch(socket) }
     }
 

@@ -38,7 +38,7 @@ extension Driver {
                     $0.member("fix", stateTrouble.fix)
                 }
             }
-            writeDoor(to: &json)
+            writePortProxy(to: &json)
             writeChannels(to: &json)
             json.member("refusals", array: core.refusals.sorted) { writer, refusal in
                 writer.object {
@@ -92,10 +92,10 @@ extension Driver {
     }
 
     /// What is open to the outside, to whom, and by which addresses the workload sees those who have come.
-    private func writeDoor(to json: inout JSONWriter) {
-        let standIns = standIns.all
-        guard !core.portProxyRules.entries.isEmpty || !standIns.isEmpty else { return }
-        let seen = door?.look() ?? []
+    private func writePortProxy(to json: inout JSONWriter) {
+        let substitutes = substitutes.all
+        guard !core.portProxyRules.entries.isEmpty || !substitutes.isEmpty else { return }
+        let seen = portProxy?.look() ?? []
         json.member("published", array: core.portProxyRules.entries) { writer, entry in
             let publication = entry.publication
             writer.object {
@@ -117,7 +117,7 @@ extension Driver {
                             + clients.values.count { $0.line.hasSocket(of: publication) }))
             }
         }
-        json.member("stand_ins", array: standIns) { writer, pair in
+        json.member("stand_ins", array: substitutes) { writer, pair in
             writer.object {
                 $0.member("address", pair.address.description)
                 $0.member("client", pair.client.description)

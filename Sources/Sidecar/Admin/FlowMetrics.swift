@@ -44,7 +44,10 @@ struct FlowMetrics {
         init(overflow direction: FlowDirection, _ flowProtocol: FlowProtocol = .tcp) {
             self.direction = direction
             self.flowProtocol = flowProtocol
-            (source, sourceVersion, destination, destinationVersion) = ("other", "", "other", "")
+            source = "other"
+            sourceVersion = ""
+            destination = "other"
+            destinationVersion = ""
         }
 
         var peer: String { direction == .outbound ? destination : source }

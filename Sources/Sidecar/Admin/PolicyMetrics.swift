@@ -21,11 +21,11 @@ struct CutLatencies {
 
     private var histograms: [CloseReason: Histogram] = [:]
 
-    mutating func add(_ reason: CloseReason, _ span: MonotonicTime.Span) {
+    mutating func add(_ reason: CloseReason, _ duration: MonotonicTime.Duration) {
         guard reason.isAuthorization else { return }
-        let seconds = span.seconds
-        let place = CutLatencies.bounds.firstIndex { seconds <= $0.seconds } ?? CutLatencies.bounds.count
-        histograms[reason, default: Histogram()].counts[place] += 1
+        let seconds = duration.seconds
+        let index = CutLatencies.bounds.firstIndex { seconds <= $0.seconds } ?? CutLatencies.bounds.count
+        histograms[reason, default: Histogram()].counts[index] += 1
         histograms[reason]?.sum += seconds
     }
 
@@ -54,7 +54,7 @@ struct PolicyChange {
     /// Some of their ids: both ends of a flow tell of it, and it is counted once.
     private(set) var flows: [FlowID] = []
     /// Until the last of them was cut.
-    private(set) var span = MonotonicTime.Span(nanoseconds: 0)
+    private(set) var duration = MonotonicTime.Duration(nanoseconds: 0)
 
     /// When it was taken over, by CLOCK_BOOTTIME.
     let adoptedAt: MonotonicTime
@@ -70,11 +70,11 @@ struct PolicyChange {
         max(time - adoptedAt, adoptedAt - time) <= PolicyChange.spread
     }
 
-    static let spread = MonotonicTime.Span.seconds(2)
+    static let spread = MonotonicTime.Duration.seconds(2)
 
-    mutating func add(_ flow: FlowID?, after span: MonotonicTime.Span) {
+    mutating func add(_ flow: FlowID?, after duration: MonotonicTime.Duration) {
         flowCount += 1
-        self.span = max(self.span, span)
+        self.duration = max(self.duration, duration)
         if let flow, flows.count < Limits.policyChangeFlowsMaximum { flows.append(flow) }
     }
 }

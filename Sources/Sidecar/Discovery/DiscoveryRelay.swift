@@ -45,22 +45,24 @@ final class DiscoveryRelay {
     private var echoes: [Int: MonotonicTime] = [:]
     private var arrivals: [Int: MonotonicTime] = [:]
     private var last: (datagram: DiscoveryDatagram, time: MonotonicTime)?
-    private var outward = Allowance(burst: 200, perSecond: 50)
-    private var inward = Allowance(burst: 1_000, perSecond: 500)
-    private var complaints: Set<String> = []
+    private var outward = TokenBucket(burst: 200, perSecond: 50)
+    private var inward = TokenBucket(burst: 1_000, perSecond: 500)
+    private var loggedErrors: Set<String> = []
 
     private static let searchesMaximum = 64
-    private static let searchLife = MonotonicTime.Span.seconds(10)
-    private static let echoSpan = MonotonicTime.Span.milliseconds(500)
+    private static let searchLife = MonotonicTime.Duration.seconds(10)
+    private static let echoDuration = MonotonicTime.Duration.milliseconds(500)
     /// A program that sends by each of its devices does so at once.
-    private static let twinSpan = MonotonicTime.Span.milliseconds(10)
+    private static let twinDuration = MonotonicTime.Duration.milliseconds(10)
 
     init(_ driver: Driver, own: IPAddress) throws(SystemError) {
-        (self.driver, self.own) = (driver, own)
-        raw = try driver.sockets.take(SocketKind(place: .workload, use: .errors))
+        self.driver = driver
+        self.own = own
+        raw = try driver.sockets.take(SocketKind(location: .workload, use: .errors))
         Socket.set(.ip(IP_HDRINCL), on: raw)
         watch = try DiscoverySocket(
-            try driver.sockets.take(SocketKind(place: .workload, use: .packets)), events: driver.socketEvents,
+            try driver.sockets.take(SocketKind(location: .workload, use: .packets)),
+            events: driver.socketEvents,
             prepare: { mesh_watch_multicast($0, own.v4 ?? 0) == 0 },
             received: { [unowned self] packet, _ in DiscoveryDatagram(packet: packet).map(sent) })
         review()
@@ -72,7 +74,7 @@ final class DiscoveryRelay {
 
     private func sent(_ datagram: DiscoveryDatagram) {
         guard let group = DiscoveryGroup(datagram.destination), driver.core.mayLeave else { return }
-        if let last, last.datagram == datagram, now - last.time < DiscoveryRelay.twinSpan { return }
+        if let last, last.datagram == datagram, now - last.time < DiscoveryRelay.twinDuration { return }
         last = (datagram, now)
         let isSearch = group.isAnsweredDirectly(datagram.data, fromPort: datagram.source.port)
         guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.take(at: now) else { return }
@@ -106,7 +108,8 @@ final class DiscoveryRelay {
     // MARK: From the networks
 
     private func heard(_ data: [UInt8], from sender: Endpoint?, as membership: Membership) {
-        let (group, addresses) = (membership.group, membership.network.addresses)
+        let group = membership.group
+        let addresses = membership.network.addresses
         guard var sender, addresses.contains(sender.address), driver.core.mayLeave else { return }
         let isEcho =
             sender.address == addresses.address && isRecent(echoes[DiscoveryRelay.hash(data, sender.port)])
@@ -131,10 +134,10 @@ final class DiscoveryRelay {
     private func standIn(for asker: Endpoint, as membership: Membership) -> DiscoverySocket? {
         socket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
-                try driver.sockets.take(SocketKind(place: .workload, use: .datagrams)),
+                try driver.sockets.take(SocketKind(location: .workload, use: .datagrams)),
                 events: driver.socketEvents,
                 prepare: {
-                    Socket.bind($0, to: Endpoint(driver.standIns.address(for: asker.address), 0)) == 0
+                    Socket.bind($0, to: Endpoint(driver.substitutes.address(for: asker.address), 0)) == 0
                 },
                 received: { [unowned self] data, _ in
                     guard let member = members[membership], driver.core.mayLeave, outward.take(at: now) else {
@@ -163,7 +166,7 @@ final class DiscoveryRelay {
             {
                 searches.removeValue(forKey: oldest.key)?.close()
             }
-            do { searches[asker] = try make() } catch { complain("a search isn't relayed: \(error)") }
+            do { searches[asker] = try make() } catch { logOnce("a search isn't relayed: \(error)") }
         }
         searches[asker]?.lastUse = now
         return searches[asker]
@@ -179,11 +182,11 @@ final class DiscoveryRelay {
         }
         for membership in wanted where members[membership] == nil {
             do { members[membership] = try join(membership) } catch {
-                complain(
+                logOnce(
                     "\(membership.group.endpoint) isn't relayed at \(membership.network.addresses): \(error)")
             }
         }
-        if wanted.isEmpty { complain("the host is in no private network with multicast") }
+        if wanted.isEmpty { logOnce("the host is in no private network with multicast") }
         for (asker, socket) in searches where now - socket.lastUse >= DiscoveryRelay.searchLife {
             searches.removeValue(forKey: asker)?.close()
         }
@@ -223,11 +226,11 @@ final class DiscoveryRelay {
     private static func hash(_ data: [UInt8], _ port: UInt16?) -> Int { data.hashValue ^ Int(port ?? 0) }
 
     private func isRecent(_ time: MonotonicTime?) -> Bool {
-        time.map { now - $0 < DiscoveryRelay.echoSpan } ?? false
+        time.map { now - $0 < DiscoveryRelay.echoDuration } ?? false
     }
 
-    private func complain(_ text: String) {
-        if complaints.insert(text).inserted { driver.logger.warning("lan: discover: \(text)") }
+    private func logOnce(_ text: String) {
+        if loggedErrors.insert(text).inserted { driver.logger.warning("lan: discover: \(text)") }
     }
 }
 

@@ -7,7 +7,7 @@ import SystemIO
 import Transport
 import Workloads
 
-final class DiscoverySocket: SocketUser {
+final class DiscoverySocket: SocketHandler {
     let descriptor: Int32
     var lastUse = MonotonicTime.current()
     private let events: SocketEvents
@@ -24,7 +24,9 @@ final class DiscoverySocket: SocketUser {
         _ descriptor: Int32, events: SocketEvents, prepare: (Int32) -> Bool,
         received: @escaping ([UInt8], Endpoint?) -> Void
     ) throws(SystemError) {
-        (self.descriptor, self.events, self.received) = (descriptor, events, received)
+        self.descriptor = descriptor
+        self.events = events
+        self.received = received
         guard descriptor >= 0 else { throw SystemError("socket for discovery") }
         guard prepare(descriptor), events.watchAll(SocketEvents.input, of: descriptor, for: self) else {
             let failure = SystemError("socket for discovery")

@@ -81,7 +81,7 @@ extension Driver: DatagramOwner {
     }
 
     private func errorSocket(isIPv6: Bool) throws(SystemError) -> Int32 {
-        let kind = SocketKind(place: .mesh, use: .errors, isIPv6: isIPv6)
+        let kind = SocketKind(location: .mesh, use: .errors, isIPv6: isIPv6)
         if let socket = errorSockets[kind] { return socket }
         let socket = try sockets.take(kind)
         errorSockets[kind] = socket
@@ -161,7 +161,7 @@ extension Driver: DatagramOwner {
         if !associations.isEmpty { sweepLater() }
     }
 
-    private func endAssociations(idleFor time: MonotonicTime.Span, at now: MonotonicTime) {
+    private func endAssociations(idleFor time: MonotonicTime.Duration, at now: MonotonicTime) {
         for id in associations {
             guard let association = flows[id] as? any Association, now - association.lastUse >= time else {
                 continue

@@ -64,7 +64,7 @@ extension Driver {
             records.append(record)
             spans?.append(record)
             // Before the workload has its answer: its end may be the next that the launcher hears of.
-            if let complaint = record.complaint { tellLauncher(.refused(complaint)) }
+            if let failure = record.refusalMessage { tellLauncher(.refused(failure)) }
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
         case .stopped: stopped()
         }
@@ -74,7 +74,7 @@ extension Driver {
     private func persist(_ addresses: [UInt8]) {
         do {
             try FileBytes.replace(
-                instanceFolder + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
+                instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
         } catch {
             // A replacement of this sidecar couldn't know the addresses that its workload holds.
             logger.error("addresses not saved, a replaced sidecar will give others: \(error)")

@@ -88,7 +88,7 @@ extension Driver: FlowOwner {
         }
         let connector = WorkloadConnector(
             routes: routes, loop: loop, sockets: sockets,
-            patience: portsSeenUp.contains(port) ? .now() : startTimeout
+            retryDeadline: portsSeenUp.contains(port) ? .now() : startTimeout
         ) { [unowned self] outcome in
             switch outcome {
             case .connected(let socket):
@@ -129,9 +129,9 @@ extension Driver: FlowOwner {
     /// For a client that came by a gateway: the program sees it as one of its own published ports.
     func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
         let place = core.place(of: port)
-        let ways = ClientWays(
+        let ways = ClientSources(
             isVeth: network?.datapath == .veth && port.protocol == .tcp, own: place.address,
-            standIns: standIns)
+            substitutes: substitutes)
         var routes = WorkloadRoutes(ways.way(for: client, by: .client, to: place.port).map { [$0] } ?? [])
         routes.rest = {
             PortProxyRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }
@@ -168,7 +168,8 @@ extension Driver: FlowOwner {
     func findPorts() {
         guard workloadProcess != nil, core.configuration.servesWhatListens else { return }
         do throws(SystemError) {
-            let (own, twin) = (core.ownAddress, core.ownAddress.flatMap { core.ipv6Twin(of: $0) })
+            let own = core.ownAddress
+            let twin = core.ownAddress.flatMap { core.ipv6Twin(of: $0) }
             let found = try listeners(hasDatagrams: core.configuration.findsDatagramPorts).compactMap {
                 (listener: mesh_listener) -> ProgramListener? in
                 let isLocal = listener.is_loopback != 0
@@ -275,7 +276,7 @@ extension Driver: FlowOwner {
 }
 
 extension mesh_listener {
-    fileprivate var place: ListeningPlace { ListeningPlace(endpoint.address, isIPv6Only: is_ipv6_only != 0) }
+    fileprivate var place: ListeningScope { ListeningScope(endpoint.address, isIPv6Only: is_ipv6_only != 0) }
 
     fileprivate var endpoint: Endpoint {
         let bytes = withUnsafeBytes(of: address) { Array($0.prefix(Int(address_size))) }

@@ -21,10 +21,10 @@ extension Driver {
         if stage == .ready, !isNodeConnected { tellLauncher(.needsNode) }
         let staticKey = X25519KeyPair(secret: .random())
         let signingKey = SigningKeyPair(seed: .random())
-        let patience = stage == .starting ? Limits.firstCertificateTimeout : Limits.certificateTimeout
+        let timeout = stage == .starting ? Limits.firstCertificateTimeout : Limits.certificateTimeout
         issuer.request(
             request(staticKey, signingKey, joins: joins || launch.joins), signedBy: signingKey,
-            timeout: .nanoseconds(Int64(patience.nanoseconds))
+            timeout: .nanoseconds(Int64(timeout.nanoseconds))
         ) { [unowned self] result in
             isAskingIssuer = false
             switch result {

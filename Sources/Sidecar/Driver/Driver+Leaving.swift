@@ -11,10 +11,10 @@ import SystemIO
 import Transport
 
 extension Driver {
-    /// The launcher waits for `left` no longer than `Limits.leavingSpan`.
+    /// The launcher waits for `left` no longer than `Limits.leavingDuration`.
     func leave(then done: @escaping () -> Void) {
         feed(.leaving)
-        let deadline = MonotonicTime.current() + Limits.leavingSpan
+        let deadline = MonotonicTime.current() + Limits.leavingDuration
         ping(core.callerLinks) { [self] in
             ping(core.callerLinks) { [self] in awaitYoungFlows(until: deadline, done) }
         }

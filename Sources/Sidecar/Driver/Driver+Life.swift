@@ -31,7 +31,7 @@ extension Driver {
             return fail("\(error)")
         }
         readPolicy()
-        tellPlaces()
+        reportEndpoints()
         topics.start()
     }
 
@@ -48,10 +48,10 @@ extension Driver {
             let isElsewhere = peerListener?.isReached(at: endpoints, relays, through: paths.callsSocket)
             let isOtherZone = zone != self.zone
             self.zone = zone
-            if isElsewhere == true || isOtherZone { tellPlaces() }
+            if isElsewhere == true || isOtherZone { reportEndpoints() }
         case .detours(let places, let isOpen): feed(.detours(places, isOpen: isOpen))
         case .callRequested(let sealed, let issuer, let places):
-            feed(.callRequested(sealed, issuerKeyID: issuer, places: places))
+            feed(.callRequested(sealed, issuerKeyID: issuer, endpoints: places))
         case .callWaits(let number, let places): connect(to: places, number, .relayed)
         case .trust(let sequence):
             if sequence > credentials?.current.bundle.sequence ?? .max { requestCredential() }
@@ -70,7 +70,7 @@ extension Driver {
         case .message(.published, let socket): published(socket)
         case .message(.speaks(let version), _):
             launcherSpeech = version
-            if version >= LaunchSpeech.keeping { meshListeners.beginKeeping() }
+            if version >= LaunchProtocolLevel.keeping { meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): meshListeners.take(name, socket)
         case .message(.dials, _): holdsDials = true
         case .message(.leave, _): leave { [self] in tellLauncher(.left) }
@@ -80,7 +80,7 @@ extension Driver {
             workloadProcess = process
             startTimeout = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
             findPorts()
-            door?.programRuns(patience: MonotonicTime.current() + Limits.startTimeout)
+            portProxy?.programRuns(timeout: MonotonicTime.current() + Limits.startTimeout)
         case .message(.finish, _): finish()
         case .launcherEnded:
             isOrphan = stage != .stopping && !isSettling
@@ -135,7 +135,7 @@ extension Driver {
     }
 
     private func openAdmin() {
-        let path = instanceFolder + "/" + MeshPaths.adminSocketName
+        let path = instanceDirectory + "/" + MeshPaths.adminSocketName
         do {
             try AdminSocket.open(path: path, on: loop, answer: { [unowned self] in respond(to: $0, $1) })
                 .assumeIsolated().whenSuccess { self.admin = $0 }
@@ -220,7 +220,7 @@ extension Driver {
         }
         admin?.close()
         stack?.stop()
-        if isOrphan { _ = try? removeTree(instanceFolder) }
+        if isOrphan { _ = try? removeTree(instanceDirectory) }
         exit(0)
     }
 

@@ -19,7 +19,7 @@ extension Driver: PeerLinkDelegate {
             on: socketEvents, delegate: self)
     }
 
-    /// To a sidecar of this host and user, whose folder lies beside our own.
+    /// To a sidecar of this host and user, whose directory lies beside our own.
     private func connectLocally(to instance: InstanceID) -> Int32? {
         Socket.connected(to: paths.peersSocket(of: instance), isBlocking: false)
     }
@@ -38,7 +38,7 @@ extension Driver: PeerLinkDelegate {
             id: id, socket: socket, credentials: credentials, path: path, on: socketEvents, delegate: self)
     }
 
-    func linkGreeted(_ link: PeerLink) { prepareCipher() }
+    func linkBeganHandshake(_ link: PeerLink) { prepareCipher() }
 
     /// libcrypto takes milliseconds to load, which the first large record would wait for; a sidecar
     /// without sessions needn't have it in its memory.
@@ -75,12 +75,12 @@ extension Driver: PeerLinkDelegate {
     }
 
     /// A caller that knew the key didn't become a peer: its version, payload or certificate isn't right, or it
-    /// has gone. One line a second at most, since strangers may have recorded a key.
+    /// has gone. One line a second at most, since unauthenticated peers may have recorded a key.
     private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         counters.failedHandshakes += 1
         let now = MonotonicTime.current()
         guard stage != .stopping, now >= nextHandshakeWarning else { return }
-        nextHandshakeWarning = now + Limits.handshakeWarningSpan
+        nextHandshakeWarning = now + Limits.handshakeWarningDuration
         logger.warning("a caller's handshake failed (\(reason.name)): \(detail)")
     }
 }

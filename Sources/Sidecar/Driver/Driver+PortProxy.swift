@@ -21,27 +21,28 @@ extension Driver {
 
     func openPortProxy(_ rules: PortProxyRules) {
         // Most workloads publish nothing: no thread and no tables for them.
-        guard door != nil || !rules.entries.isEmpty else { return }
+        guard portProxy != nil || !rules.entries.isEmpty else { return }
         let lines = rules.entries.map(\.publication)
         let unused = isGateway ? keepPorts(of: lines) : []
         // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
         guard credentials != nil else { return }
         do {
-            let door = try self.door ?? makeDoor(isVeth: network?.datapath == .veth)
-            self.door = door
+            let portProxy = try self.portProxy ?? makePortProxy(isVeth: network?.datapath == .veth)
+            self.portProxy = portProxy
             let sockets = lines.map { isGateway ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0) }
-            door.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
+            portProxy.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
         } catch {
             logger.error("published ports can't be served: \(error)")
         }
     }
 
-    private func makeDoor(isVeth: Bool) throws(SystemError) -> PortProxy {
+    private func makePortProxy(isVeth: Bool) throws(SystemError) -> PortProxy {
         let bound = NIOLoopBound(self, eventLoop: loop)
-        let (loop, logger) = (self.loop, self.logger)
-        let door = try PortProxy(
+        let loop = self.loop
+        let logger = self.logger
+        let portProxy = try PortProxy(
             sockets: sockets, isVeth: isVeth, servesSites: core.configuration.workload == .sites,
-            standIns: standIns,
+            substitutes: substitutes,
             descriptorsMaximum: counters.descriptorsMaximum,
             log: { logger.warning("\($0)") },
             report: { reports, arrivals in
@@ -53,9 +54,9 @@ extension Driver {
         if workloadProcess != nil {
             // Ports that are published later: what is left of the time in which the program may still be starting.
             let left = UInt64(max(0, (startTimeout - .now()).nanoseconds))
-            door.programRuns(patience: MonotonicTime.current() + .init(nanoseconds: left))
+            portProxy.programRuns(timeout: MonotonicTime.current() + .init(nanoseconds: left))
         }
-        return door
+        return portProxy
     }
 
     /// Why a new configuration can't be had: a port that this host doesn't give.

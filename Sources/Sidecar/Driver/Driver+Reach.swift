@@ -11,7 +11,7 @@ import SystemIO
 import Transport
 
 extension Driver {
-    func tellPlaces() {
+    func reportEndpoints() {
         guard let peerListener else { return }
         feed(
             .listening(
@@ -44,21 +44,21 @@ extension Driver {
     // MARK: As callee
 
     /// Connects to a caller, or to the relay where it waits, and has it begin the handshake.
-    func connect(to places: [Endpoint], _ number: CallNumber, _ path: LinkPath) {
-        guard let place = places.first, stage == .ready || stage == .starting,
+    func connect(to endpoints: [Endpoint], _ number: CallNumber, _ path: LinkPath) {
+        guard let endpoint = endpoints.first, stage == .ready || stage == .starting,
             let credential = credentials?.current
         else { return }
         let flight = number.flight(of: credential.bundle.id, credential.discoveryKey)
-        let patience = TimeAmount.nanoseconds(Int64(Limits.callBackSpan.nanoseconds / 2))
-        DialledSocket.connect(to: place, atMost: patience, socketEvents) { [self] outcome in
+        let timeout = TimeAmount.nanoseconds(Int64(Limits.callBackDuration.nanoseconds / 2))
+        DialledSocket.connect(to: endpoint, atMost: timeout, socketEvents) { [self] outcome in
             switch outcome {
             case .success(let socket):
                 // The first bytes of a connection always find room.
                 _ = Glibc.send(socket, flight, flight.count, Int32(MSG_NOSIGNAL))
                 accept(socket, path)
             case .failure(let error):
-                logger.info("\(place) can't be reached, where a call waits: \(error)")
-                connect(to: Array(places.dropFirst()), number, path)
+                logger.info("\(endpoint) can't be reached, where a call waits: \(error)")
+                connect(to: Array(endpoints.dropFirst()), number, path)
             }
         }
     }

@@ -19,7 +19,7 @@ extension Driver: StackClientDelegate {
     /// Waits for the workload's first frame. Without a TAP there is no way out, and no stack.
     func startStack() {
         guard let tap, stack == nil, let own = core.ownAddress?.v4 else { return }
-        let path = instanceFolder + "/" + MeshPaths.stackLogName
+        let path = instanceDirectory + "/" + MeshPaths.stackLogName
         let log =
             launch.logsToStandardError
             ? dup(STDERR_FILENO) : Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
@@ -38,7 +38,8 @@ extension Driver: StackClientDelegate {
         for listener in stackListeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
         for (endpoint, until) in earlyAllowances { allowEgress(endpoint, until) }
         for (range, until) in earlyRanges { allowEgress(range, until) }
-        (earlyAllowances, earlyRanges) = ([], [])
+        earlyAllowances = []
+        earlyRanges = []
     }
 
     func allowEgress(_ endpoint: Endpoint, _ until: MonotonicTime?) {

@@ -1,4 +1,4 @@
-// The workload's state at `state.mesh`: its folder, its service, and its way to the other replicas.
+// The workload's state at `state.mesh`: its directory, its service, and its way to the other replicas.
 
 import CLinuxShims
 import Glibc
@@ -15,14 +15,14 @@ import Transport
 import Workloads
 
 extension Driver {
-    /// Takes a folder for this replica, before the certificate is asked for, which names its slot.
+    /// Takes a directory for this replica, before the certificate is asked for, which names its slot.
     func takeStateSlot() throws(SystemError) {
         guard core.configuration.hasState else { return }
-        let folder = paths.stateDataFolder(workload)
-        let slot = try StateSlot.take(in: folder)
+        let directory = paths.stateDataDirectory(workload)
+        let slot = try StateSlot.take(in: directory)
         stateSlot = slot
         state = StateService(
-            folder: slot.folder, sockets: socketEvents,
+            directory: slot.directory, sockets: socketEvents,
             tellLauncher: { [unowned self] in tellLauncher($0, $1) },
             handler: { [unowned self] in handle($0) })
         state?.start()
@@ -35,7 +35,7 @@ extension Driver {
             // With other hosts about, one of them might begin a group of its own. One host alone has the domain's root.
             let mayFound =
                 access(paths.rootKeyFile, F_OK) == 0 || access(paths.nodeConfigurationFile, F_OK) != 0
-            stateFounding = try GroupFile.beginning(in: folder, of: slot.name, mayFound: mayFound)
+            stateFounding = try GroupFile.beginning(in: directory, of: slot.name, mayFound: mayFound)
         } catch {
             throw SystemError("the state's group isn't known: \(error.stage)", code: error.code)
         }
@@ -56,7 +56,7 @@ extension Driver {
         let founds: UInt64? = if case .founds(let group) = stateFounding { group } else { nil }
         state.begin(
             StateSettings(
-                workload: workload.description, path: stateSlot.folder.path, replica: stateSlot.name,
+                workload: workload.description, path: stateSlot.directory.path, replica: stateSlot.name,
                 group: isStrong ? strong : eventual, otherGroup: isStrong ? eventual : strong,
                 configuration: core.configuration.state, address: range.state.description, isStrong: isStrong,
                 founds: founds, isGuest: launch.joins && !isKept,
@@ -122,7 +122,7 @@ extension Driver {
     }
 
     private func confirmGroup() {
-        do { try GroupFile.confirm(in: paths.stateDataFolder(workload)) } catch {
+        do { try GroupFile.confirm(in: paths.stateDataDirectory(workload)) } catch {
             logger.warning("the state's group: \(error)")
         }
     }

@@ -89,7 +89,7 @@ final class Driver {
     var search = NodeSearch()
     lazy var issuer = IssuerClient(path: paths.issuerSocket, eventLoop: loop)
     lazy var topics = NodeClient(
-        path: paths.topicsSocket, instanceFolder: instanceFolder,
+        path: paths.topicsSocket, instanceDirectory: instanceDirectory,
         launcherProcessID: Driver.launcherProcessID, eventLoop: loop
     ) { [unowned self] in handle($0) }
 
@@ -113,9 +113,9 @@ final class Driver {
 
     // MARK: Published ports
 
-    var door: PortProxy?
+    var portProxy: PortProxy?
     var publishedSockets: [Int32] = []
-    let standIns = SharedStandIns()
+    let substitutes = SharedSubstituteAddresses()
     /// Whether the launch has no program.
     let isGateway: Bool
     var gatewaySockets = GatewaySockets()
@@ -175,7 +175,7 @@ final class Driver {
     var startTimeout = NIODeadline.distantFuture
     var portsSeenUp: Set<ServicePort> = []
     var isOrphan = false
-    /// `LaunchSpeech`; 0 for a launcher that hasn't said it.
+    /// `LaunchProtocolLevel`; 0 for a launcher that hasn't said it.
     var launcherSpeech: UInt64 = 0
     /// It makes way for the next sidecar.
     var isReplaced = false
@@ -208,19 +208,21 @@ final class Driver {
         workload = configuration.workload
         isGateway = configuration.isGateway
         paths = MeshPaths(
-            runtime: launch.runtimeFolder, state: launch.stateFolder, config: launch.configFolder,
-            cache: launch.stateFolder)
-        let folder = paths.instanceFolder(launch.instance)
+            runtime: launch.runtimeDirectory, state: launch.stateDirectory, config: launch.configDirectory,
+            cache: launch.stateDirectory)
+        let directory = paths.instanceDirectory(launch.instance)
         core = SidecarCore(
             configuration: configuration, instance: launch.instance, incarnation: launch.incarnation,
             addresses: launch.incarnation > 1
-                ? FileBytes.read(folder + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
+                ? FileBytes.read(
+                    directory + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
                 : nil,
             gate: DecisionGate(clock: { MonotonicTime.current() }), now: startedAt)
         core.ranges = LaunchRanges(
-            file: FileBytes.read(folder + "/" + LaunchRanges.fileName, limit: Limits.smallFileBytesMaximum))
+            file: FileBytes.read(directory + "/" + LaunchRanges.fileName, limit: Limits.smallFileBytesMaximum)
+        )
         core.searchDomains = SearchDomains.read(
-            FileBytes.read(folder + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
+            FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
             host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
         let owner = NIOLoopBoundBox<Driver?>.makeEmptyBox(eventLoop: loop)
         recordsOwner = owner
@@ -238,7 +240,7 @@ final class Driver {
     }
 
     var range: MeshRange { core.ranges.own }
-    var instanceFolder: String { paths.instanceFolder(launch.instance) }
+    var instanceDirectory: String { paths.instanceDirectory(launch.instance) }
 
     func nextFlow() -> FlowHandle {
         lastFlow += 1
@@ -290,14 +292,14 @@ final class Driver {
         opening = nil
     }
 
-    /// A timer that is due earlier than needed stays: it finds nothing to do and sets itself anew.
+    /// A timer that is due earlier than needed stays: it finds nothing to do and sets itself again.
     private func armTimer() {
         guard let deadline = core.nextDeadline else { return }
         if let timerDeadline, timerDeadline <= deadline { return }
         timer?.cancel()
         timerDeadline = deadline
-        let span = deadline - MonotonicTime.current()
-        let delay = TimeAmount.nanoseconds(Int64(clamping: span.nanoseconds))
+        let duration = deadline - MonotonicTime.current()
+        let delay = TimeAmount.nanoseconds(Int64(clamping: duration.nanoseconds))
         let bound = NIOLoopBound(self, eventLoop: loop)
         timer = loop.scheduleTask(in: delay) { bound.value.timerFired() }
     }

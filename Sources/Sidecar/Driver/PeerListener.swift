@@ -13,7 +13,8 @@ final class PeerListener {
     var endpoints: [Endpoint] {
         guard !isChosen else { return Array(own.prefix(PeerListener.endpointsMaximum)) }
         // Callers on this host come directly; others by the node's port, or by this one's where they may.
-        let (near, far) = (own.filter { $0.address.isLoopback }, own.filter { !$0.address.isLoopback })
+        let near = own.filter { $0.address.isLoopback }
+        let far = own.filter { !$0.address.isLoopback }
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))
     }
     /// Where a peer may connect that was asked to.
@@ -61,7 +62,8 @@ final class PeerListener {
         if endpoints.isEmpty { endpoints = PeerListener.advertised(sockets.map(\.endpoint)) }
         own = endpoints
         isChosen = !configuration.listen.isEmpty || !configuration.advertise.isEmpty
-        (self.called, self.accept) = (called, accept)
+        self.called = called
+        self.accept = accept
         self.loop = loop
         let owner = NIOLoopBoundBox<PeerListener?>.makeEmptyBox(eventLoop: loop)
         self.owner = owner
@@ -92,7 +94,10 @@ final class PeerListener {
             acceptor.take(from: giver)
             isGiven = true
         }
-        defer { (node, self.relays) = (endpoints, relays) }
+        defer {
+            node = endpoints
+            self.relays = relays
+        }
         return (node, self.relays) != (endpoints, relays)
     }
 

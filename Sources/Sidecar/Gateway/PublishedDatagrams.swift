@@ -11,7 +11,7 @@ import Transport
 import Workloads
 
 /// Belongs to the event loop.
-final class PublishedDatagrams: SocketUser {
+final class PublishedDatagrams: SocketHandler {
     private let socket: Int32
     private var line: Publication
     private unowned let driver: Driver
@@ -30,7 +30,9 @@ final class PublishedDatagrams: SocketUser {
     }
 
     init(_ socket: Int32, _ line: Publication, _ driver: Driver) {
-        (self.socket, self.line, self.driver) = (socket, line, driver)
+        self.socket = socket
+        self.line = line
+        self.driver = driver
         _ = driver.socketEvents.watchAll(SocketEvents.input, of: socket, for: self)
     }
 

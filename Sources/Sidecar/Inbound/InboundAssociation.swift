@@ -74,7 +74,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
         var kind = route.kind
         kind.use = .datagrams
         let socket = try sockets.take(kind)
-        let shares = kind.place == .mesh && !callerPorts.isTaken(from: route.source, to: route.destination)
+        let shares = kind.location == .mesh && !callerPorts.isTaken(from: route.source, to: route.destination)
         if shares { Socket.set(.reuseAddress, on: socket) }
         let hasOwnPort = Socket.bind(socket, to: route.source) == 0
         var code: Int32 = 0
@@ -100,7 +100,9 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     /// In place of a socket.
     func open(from source: Endpoint, to destination: Endpoint, frames: @escaping ([UInt8], UInt16) -> Void) {
-        (self.source, self.destination, self.frames) = (source, destination, frames)
+        self.source = source
+        self.destination = destination
+        self.frames = frames
         target = destination.socketAddress
         callerPorts.add(self, from: source)
     }

@@ -12,7 +12,7 @@ import Transport
 import Workloads
 
 final class OwnPorts {
-    private final class Listener: SocketUser {
+    private final class Listener: SocketHandler {
         let socket: Int32
         /// Connections that were let go, and haven't been accepted.
         var expected = 0
@@ -28,7 +28,7 @@ final class OwnPorts {
     private var listeners: [Endpoint: Listener] = [:]
 
     /// A connection that hasn't come by then has been given up.
-    private static let patience = TimeAmount.seconds(2)
+    private static let timeout = TimeAmount.seconds(2)
 
     init(sockets: NamespaceThread, events: SocketEvents) {
         self.sockets = sockets
@@ -43,7 +43,7 @@ final class OwnPorts {
         if let open = listeners[endpoint] { listener = open } else { listener = try open(endpoint, port) }
         listener.expected += 1
         listener.timeout?.cancel()
-        listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: OwnPorts.patience) {
+        listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: OwnPorts.timeout) {
             [unowned self] in
             listeners[endpoint]?.expected = 0
             accept(at: endpoint, port)
@@ -51,7 +51,7 @@ final class OwnPorts {
     }
 
     private func open(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
-        let listener = Listener(try sockets.take(SocketKind(place: .workload, use: .marked)))
+        let listener = Listener(try sockets.take(SocketKind(location: .workload, use: .marked)))
         guard Socket.bind(listener.socket, to: endpoint) == 0,
             Socket.listen(listener.socket, backlog: 1_024) == 0,
             events.watchAll(SocketEvents.input, of: listener.socket, for: listener)

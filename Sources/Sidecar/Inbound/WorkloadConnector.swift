@@ -28,7 +28,7 @@ final class WorkloadConnector {
     private var round = 0
     private let deadline: NIODeadline
     /// Until then a refusal is a program that is still starting.
-    private let patience: NIODeadline
+    private let retryDeadline: NIODeadline
     private var refusalDelay = TimeAmount.milliseconds(1)
     /// A program that is about to listen does so within milliseconds; later ones are asked ever less.
     private var quickRetries = 50
@@ -37,14 +37,14 @@ final class WorkloadConnector {
     /// Nil once called, or cancelled.
     private var completion: ((Outcome) -> Void)?
 
-    /// - Parameter patience: until when all routes are tried anew after a refusal.
+    /// - Parameter retryDeadline: until when all routes are tried again after a refusal.
     init(
         routes: WorkloadRoutes, loop: any EventLoop, sockets: NamespaceThread,
-        patience: NIODeadline = .uptimeNanoseconds(0), completion: @escaping (Outcome) -> Void
+        retryDeadline: NIODeadline = .uptimeNanoseconds(0), completion: @escaping (Outcome) -> Void
     ) {
         allRoutes = routes
         self.routes = routes.first[...]
-        self.patience = patience
+        self.retryDeadline = retryDeadline
         self.loop = loop
         self.sockets = sockets
         self.completion = completion
@@ -66,14 +66,14 @@ final class WorkloadConnector {
                 return complete(.failed(.limit))
             }
         }
-        guard .now() < patience || !triedRest else { return complete(.failed(.workloadRefused)) }
+        guard .now() < retryDeadline || !triedRest else { return complete(.failed(.workloadRefused)) }
         let bound = NIOLoopBound(self, eventLoop: loop)
-        retry = loop.scheduleTask(in: refusalDelay) { bound.value.startAnew() }
+        retry = loop.scheduleTask(in: refusalDelay) { bound.value.startAgain() }
         quickRetries -= 1
         if quickRetries < 0 { refusalDelay = min(refusalDelay * 2, .milliseconds(100)) }
     }
 
-    private func startAnew() {
+    private func startAgain() {
         round += 1
         routes = allRoutes.first[...]
         triedRest = false
@@ -84,7 +84,7 @@ final class WorkloadConnector {
     /// program's processor that all this asking takes.
     private func nextRoute() -> WorkloadRoute? {
         if let route = routes.popFirst() { return route }
-        guard !triedRest, round % 8 == 0 || .now() >= patience else { return nil }
+        guard !triedRest, round % 8 == 0 || .now() >= retryDeadline else { return nil }
         triedRest = true
         routes = allRoutes.rest()[...]
         return routes.popFirst()

@@ -21,10 +21,10 @@ struct WorkloadRoute {
     }
 
     private static func route(
-        _ place: SocketKind.Place, from source: Endpoint, to address: IPAddress, _ port: UInt16
+        _ location: SocketKind.Location, from source: Endpoint, to address: IPAddress, _ port: UInt16
     ) -> WorkloadRoute {
         WorkloadRoute(
-            kind: SocketKind(place: place, use: .streams, isIPv6: address.isV6), source: source,
+            kind: SocketKind(location: location, use: .streams, isIPv6: address.isV6), source: source,
             destination: Endpoint(address, port))
     }
 }

@@ -35,9 +35,9 @@ final class HostResolver {
         ask({ HostResolver.records(of: name, type) }, orElse: .failure, completion)
     }
 
-    private func ask<Answer: Sendable>(
-        _ question: @escaping @Sendable () -> Answer, orElse failure: Answer,
-        _ completion: @escaping (Answer) -> Void
+    private func ask<CommandOutput: Sendable>(
+        _ question: @escaping @Sendable () -> CommandOutput, orElse failure: CommandOutput,
+        _ completion: @escaping (CommandOutput) -> Void
     ) {
         guard running < Limits.resolutionsMaximum else {
             return waiting.append { [unowned self] in ask(question, orElse: failure, completion) }

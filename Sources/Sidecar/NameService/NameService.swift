@@ -34,7 +34,7 @@ final class NameService {
     enum Reply {
         case datagram(any Channel, SocketAddress)
         case stream(any Channel)
-        /// Through the userland stack.
+        /// Through the user-space stack.
         case frames(([UInt8]) -> Void)
 
         /// The resolver's socket; nil on `slirp`, which has one family.
@@ -83,7 +83,7 @@ final class NameService {
             ).filter(\.isLoopback)
         for address in addresses {
             let endpoint = Endpoint(address, NameService.port)
-            var kind = SocketKind(place: .workload, use: .datagrams, isIPv6: address.isV6)
+            var kind = SocketKind(location: .workload, use: .datagrams, isIPv6: address.isV6)
             let datagrams = try NameService.bind(kind, endpoint, sockets)
             kind.use = .streams
             let streams = try NameService.bind(kind, endpoint, sockets)
@@ -128,7 +128,7 @@ final class NameService {
         return socket
     }
 
-    /// Takes questions from a connection that the userland stack accepted.
+    /// Takes questions from a connection that the user-space stack accepted.
     func serve(_ socket: Int32) {
         let bound = NIOLoopBound(self, eventLoop: loop)
         ClientBootstrap(group: loop)

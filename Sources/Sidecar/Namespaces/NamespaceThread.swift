@@ -3,7 +3,7 @@
 //
 // Theory of operation
 //
-//   A socket belongs to the network namespace that its maker's thread is in, for good; bind, connect and
+//   A socket belongs to the network namespace that its maker's thread is in, permanently; bind, connect and
 //   listen don't look at the thread any more. The event loop must stay in the host's namespace, where
 //   peers are, and an ordinary user can't enter that one again after leaving it. So the first thread enters
 //   M (the mesh side), and a second one W (the workload's), where there are both; each of them stays there,
@@ -25,18 +25,18 @@ import Workloads
 
 /// A kind of blank socket, and where it lives.
 struct SocketKind: Hashable, Sendable {
-    enum Place: Hashable, Sendable { case mesh, workload }
+    enum Location: Hashable, Sendable { case mesh, workload }
     /// TCP, UDP, or raw ICMP, of either family; or questions to the kernel about others' sockets. `marked` is TCP that the
     /// rules of W tell from the program's, and `packets` a packet socket.
     enum Use: Hashable, Sendable { case streams, datagrams, errors, diagnosis, marked, packets }
-    var place: Place
+    var location: Location
     var use: Use
     var isIPv6 = false
 
-    static let meshTCP = SocketKind(place: .mesh, use: .streams)
-    static let meshUDP = SocketKind(place: .mesh, use: .datagrams)
-    static let diagnosis = SocketKind(place: .workload, use: .diagnosis)
-    static let workloadTCP = SocketKind(place: .workload, use: .streams)
+    static let meshTCP = SocketKind(location: .mesh, use: .streams)
+    static let meshUDP = SocketKind(location: .mesh, use: .datagrams)
+    static let diagnosis = SocketKind(location: .workload, use: .diagnosis)
+    static let workloadTCP = SocketKind(location: .workload, use: .streams)
 }
 
 /// What the thread tells the event loop.
@@ -60,7 +60,7 @@ enum NamespaceEvent: Sendable {
 final class NamespaceThread: Sendable {
     private let launcher: Int32
     private let range: MeshRange
-    private let stock = SocketStock()
+    private let stock = SocketPool()
     private let report: @Sendable (NamespaceEvent) -> Void
 
     /// - Parameters:
@@ -89,47 +89,47 @@ final class NamespaceThread: Sendable {
     private func run() {
         let clock = mesh_clock_step_descriptor()
         var sources = [launcher, -1, clock, -1, -1].map(Poll.Source.input)
-        var place: SocketKind.Place?
+        var location: SocketKind.Location?
         while true {
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[2].isReady, stepped(clock) { report(.clockStepped) }
-            if sources[0].isReady, !receive(&place, &sources) { sources[0] = .input(-1) }
+            if sources[0].isReady, !receive(&location, &sources) { sources[0] = .input(-1) }
             if sources[3].isReady, sources[3].descriptor >= 0 {
                 report(.dialsHeld(HeldDialReader.next(sources[3].descriptor)))
             }
             if sources[4].isReady, sources[4].descriptor >= 0 {
                 report(.packetsHeld(HeldDialReader.next(sources[4].descriptor)))
             }
-            guard let place else { continue }
-            sources[1].descriptor = stock.requests(place)
-            if sources[1].isReady { stock.drainRequests(place) }
-            stock.refill(place)
+            guard let location else { continue }
+            sources[1].descriptor = stock.requests(location)
+            if sources[1].isReady { stock.drainRequests(location) }
+            stock.refill(location)
         }
     }
 
     /// The second thread.
-    private func serve(_ place: SocketKind.Place, in namespace: Int32) {
-        guard enter(place, namespace) else { return }
+    private func serve(_ location: SocketKind.Location, in namespace: Int32) {
+        guard enter(location, namespace) else { return }
         let refusals = RefusalReader(range)
         if refusals.isOpen { report(.seesRefusedDials) }
-        var sources = [stock.requests(place), refusals.socket].map(Poll.Source.input)
+        var sources = [stock.requests(location), refusals.socket].map(Poll.Source.input)
         while true {
-            stock.refill(place)
+            stock.refill(location)
             guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
-            if sources[0].isReady { stock.drainRequests(place) }
+            if sources[0].isReady { stock.drainRequests(location) }
             if sources[1].isReady { report(.dialsRefused(refusals.next())) }
         }
     }
 
-    /// Goes there for good.
-    private func enter(_ place: SocketKind.Place, _ namespace: Int32) -> Bool {
+    /// Goes there permanently.
+    private func enter(_ location: SocketKind.Location, _ namespace: Int32) -> Bool {
         let result = mesh_enter_namespace(namespace, Int32(MESH_NEW_NETWORK))
         // In words only where it is needed, since these take a millisecond of each launch.
-        let failure = result == 0 ? nil : SystemError("setns(\(place))")
+        let failure = result == 0 ? nil : SystemError("setns(\(location))")
         close(namespace)
         Confinement.stayInNamespace()
         if let failure { report(.failed("\(failure)")) }
@@ -137,7 +137,7 @@ final class NamespaceThread: Sendable {
     }
 
     /// False when nothing more will come.
-    private func receive(_ place: inout SocketKind.Place?, _ sources: inout [Poll.Source]) -> Bool {
+    private func receive(_ location: inout SocketKind.Location?, _ sources: inout [Poll.Source]) -> Bool {
         var descriptors = [Int32](repeating: -1, count: 4)
         var count = 0
         var sender: pid_t = 0
@@ -157,7 +157,7 @@ final class NamespaceThread: Sendable {
             var tap: Int32?
             switch message {
             case .network(let network):
-                place = try adopt(Array(descriptors.prefix(count)), network)
+                location = try adopt(Array(descriptors.prefix(count)), network)
                 tap = network.hasTAP ? descriptors[count - 1] : nil
             case .published, .kept, .port: tap = count == 1 ? descriptors[0] : nil
             case .dials: sources[3].descriptor = count == 1 ? descriptors[0] : -1
@@ -176,7 +176,7 @@ final class NamespaceThread: Sendable {
     /// - Returns: where this thread is from now on.
     private func adopt(
         _ descriptors: [Int32], _ network: SidecarNetwork
-    ) throws(SystemError) -> SocketKind.Place {
+    ) throws(SystemError) -> SocketKind.Location {
         let hasMesh = network.datapath == .veth
         guard descriptors.count == 1 + (hasMesh ? 1 : 0) + (network.hasTAP ? 1 : 0) else {
             throw SystemError("network with \(descriptors.count) descriptors", code: EINVAL)
@@ -184,12 +184,12 @@ final class NamespaceThread: Sendable {
         let workload = descriptors[0]
         // While this thread still has the right to enter, which the other one inherits.
         if hasMesh { try startThread(named: "mesh-workload") { self.serve(.workload, in: workload) } }
-        let place = hasMesh ? SocketKind.Place.mesh : .workload
-        guard enter(place, hasMesh ? descriptors[1] : workload) else {
-            throw SystemError("network namespace \(place)", code: EPERM)
+        let location = hasMesh ? SocketKind.Location.mesh : .workload
+        guard enter(location, hasMesh ? descriptors[1] : workload) else {
+            throw SystemError("network namespace \(location)", code: EPERM)
         }
         stock.open(keepingReady: hasMesh)
-        return place
+        return location
     }
 
     private func stepped(_ clock: Int32) -> Bool {
@@ -213,7 +213,7 @@ private enum SocketMaker {
             case .errors: .raw(protocol: kind.isIPv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP)
             }
         guard let descriptor = Socket.make(kind.isIPv6 ? AF_INET6 : AF_INET, type, isBlocking: false) else {
-            throw SystemError("socket(\(kind.place), \(kind.use))")
+            throw SystemError("socket(\(kind.location), \(kind.use))")
         }
         prepare(descriptor, kind)
         return descriptor
@@ -255,9 +255,9 @@ extension Socket.Option {
 ///
 /// `@unchecked Sendable`: every stored property but the bells is touched under `lock` only, and those are
 /// never changed.
-private final class SocketStock: @unchecked Sendable {
-    private let mesh = Bell()
-    private let workload = Bell()
+private final class SocketPool: @unchecked Sendable {
+    private let mesh = WakeupPipe()
+    private let workload = WakeupPipe()
     private let lock = ThreadLock()
     private var sockets: [SocketKind: [Int32]] = [:]
     /// How many of a kind to keep. A kind enters at its first use, and its level doubles each time half of it is taken.
@@ -266,7 +266,7 @@ private final class SocketStock: @unchecked Sendable {
     private var opened = false
 
     /// A pair of sockets: one end becomes readable when a byte is written to the other.
-    private struct Bell {
+    private struct WakeupPipe {
         let hearing: Int32
         let ringing: Int32
 
@@ -275,10 +275,10 @@ private final class SocketStock: @unchecked Sendable {
         }
     }
 
-    private func bell(_ place: SocketKind.Place) -> Bell { place == .mesh ? mesh : workload }
+    private func bell(_ location: SocketKind.Location) -> WakeupPipe { location == .mesh ? mesh : workload }
 
     /// Becomes readable when the thread of that place should look at the stock.
-    func requests(_ place: SocketKind.Place) -> Int32 { bell(place).hearing }
+    func requests(_ location: SocketKind.Location) -> Int32 { bell(location).hearing }
 
     /// - Parameter keepingReady: sockets in M for TCP, before the first is asked for.
     func open(keepingReady: Bool) {
@@ -294,32 +294,32 @@ private final class SocketStock: @unchecked Sendable {
         failures[kind] = nil
         let isCommon = kind.use == .streams || kind.use == .datagrams
         if levels[kind] == nil { levels[kind] = isCommon ? Limits.blankSocketsMinimum : 1 }
-        let deadline = MonotonicTime.Span.seconds(2)
+        let deadline = MonotonicTime.Duration.seconds(2)
         var isWaiting = false
         while sockets[kind, default: []].isEmpty {
             if let failure = failures[kind] { throw failure }
             guard opened else { throw SystemError("socket before the namespaces are ready", code: EAGAIN) }
             if isWaiting, !lock.wait(atMost: deadline) {
-                throw SystemError("a socket of \(kind.place)", code: ETIMEDOUT)
+                throw SystemError("a socket of \(kind.location)", code: ETIMEDOUT)
             }
-            if !isWaiting { wake(kind.place) }
+            if !isWaiting { wake(kind.location) }
             isWaiting = true
         }
         let socket = sockets[kind]!.removeLast()
         guard let level = levels[kind], !isWaiting, sockets[kind]!.count == level / 2 else { return socket }
         if isCommon { levels[kind] = min(2 * level, Limits.blankSocketsMaximum) }
-        wake(kind.place)
+        wake(kind.location)
         return socket
     }
 
-    func drainRequests(_ place: SocketKind.Place) {
+    func drainRequests(_ location: SocketKind.Location) {
         var bytes = [UInt8](repeating: 0, count: 64)
-        while read(requests(place), &bytes, bytes.count) > 0 {}
+        while read(requests(location), &bytes, bytes.count) > 0 {}
     }
 
     /// Makes what is missing, without the lock while it is in the kernel.
-    func refill(_ place: SocketKind.Place) {
-        while let kind = lock.withLock({ opened ? lowest(place) : nil }) {
+    func refill(_ location: SocketKind.Location) {
+        while let kind = lock.withLock({ opened ? lowest(location) : nil }) {
             do {
                 let socket = try SocketMaker.make(kind)
                 lock.withLock {
@@ -337,17 +337,17 @@ private final class SocketStock: @unchecked Sendable {
     }
 
     /// An empty kind before any other, since the event loop may be waiting for it.
-    private func lowest(_ place: SocketKind.Place) -> SocketKind? {
+    private func lowest(_ location: SocketKind.Location) -> SocketKind? {
         var best: (kind: SocketKind, count: Int)?
-        for (kind, level) in levels where kind.place == place {
+        for (kind, level) in levels where kind.location == location {
             let count = sockets[kind]?.count ?? 0
             if count < level, best == nil || count < best!.count { best = (kind, count) }
         }
         return best?.kind
     }
 
-    private func wake(_ place: SocketKind.Place) {
+    private func wake(_ location: SocketKind.Location) {
         var byte: UInt8 = 0
-        _ = write(bell(place).ringing, &byte, 1)
+        _ = write(bell(location).ringing, &byte, 1)
     }
 }

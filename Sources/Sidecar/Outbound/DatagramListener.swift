@@ -41,7 +41,7 @@ final class DatagramListener: ChannelInboundHandler {
 
     /// The kernel takes datagrams for the endpoint when this returns.
     func open(_ sockets: NamespaceThread, on loop: any EventLoop) throws(SystemError) {
-        let kind = SocketKind(place: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
+        let kind = SocketKind(location: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
         let socket = try sockets.take(kind)
         // The peer may send from this very port (`CallerPorts`).
         Socket.set(.reuseAddress, on: socket)

@@ -51,7 +51,7 @@ final class Listeners {
     }
 }
 
-private final class Listener: SocketUser {
+private final class Listener: SocketHandler {
     private let socket: Int32
     let endpoint: Endpoint
     private let events: SocketEvents

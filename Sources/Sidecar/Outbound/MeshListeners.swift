@@ -20,7 +20,7 @@ final class MeshListeners {
 
     private static let backlog: Int32 = 4096
     /// In which callees say where they listen, as a rule.
-    private static let patience = TimeAmount.seconds(5)
+    private static let timeout = TimeAmount.seconds(5)
 
     /// - Parameter tell: says something to the launcher.
     init(sockets: NamespaceThread, loop: any EventLoop, tell: @escaping (SidecarMessage, [Int32]) -> Void) {
@@ -36,7 +36,7 @@ final class MeshListeners {
         if let known = left.removeValue(forKey: name) {
             socket = known
         } else {
-            socket = try sockets.take(SocketKind(place: .mesh, use: use, isIPv6: endpoint.address.isV6))
+            socket = try sockets.take(SocketKind(location: .mesh, use: use, isIPv6: endpoint.address.isV6))
             var code = Socket.bind(socket, to: endpoint)
             if code == 0, use == .streams { code = Socket.listen(socket, backlog: MeshListeners.backlog) }
             guard code == 0 else {
@@ -79,7 +79,7 @@ final class MeshListeners {
         guard let socket else { return }
         if left.isEmpty {
             let bound = NIOLoopBound(self, eventLoop: loop)
-            loop.scheduleTask(in: MeshListeners.patience) { bound.value.endLeft() }
+            loop.scheduleTask(in: MeshListeners.timeout) { bound.value.endLeft() }
         }
         left[name] = socket
     }

@@ -14,7 +14,7 @@ extension PortProxy {
         _ connection: UnsafeMutablePointer<PortProxyConnection>, _ descriptor: Int32, _ events: UInt32
     ) {
         switch connection.pointee.stage {
-        case .greeting: return greet(connection)
+        case .sendingHeader: return sendHeader(connection)
         case .connecting:
             guard descriptor == connection.pointee.workload else { return }
             if Socket.failure(of: descriptor) != 0 {

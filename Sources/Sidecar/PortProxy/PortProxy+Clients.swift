@@ -28,10 +28,10 @@ extension PortProxy {
             // A client of a unix socket has no address.
             let source = peer ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
             let expectsHeader = rules.entries[entry].publication.expectsHeader
-            let connection = make(index, socket, source, expectsHeader ? .greeting : .connecting)
+            let connection = make(index, socket, source, expectsHeader ? .sendingHeader : .connecting)
             keep(connection, as: socket)
             if expectsHeader {
-                greeting.append((connection, connection.pointee.number))
+                sendingHeader.append((connection, connection.pointee.number))
                 _ = mesh_epoll_want(epoll, socket, PortProxy.both, 0)
             } else {
                 decide(connection)
@@ -117,7 +117,7 @@ extension PortProxy {
     }
 
     /// The header of a client that speaks for others.
-    func greet(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func sendHeader(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let count = recv(
             connection.pointee.client, scratch.baseAddress!, ProxyProtocol.headerBytesMaximum, Int32(MSG_PEEK)
         )
@@ -185,15 +185,16 @@ extension PortProxy {
         line(of: connection)?.target ?? 0
     }
 
-    var ways: ClientWays { ClientWays(isVeth: isVeth, own: rules.own, standIns: standIns) }
+    var ways: ClientSources { ClientSources(isVeth: isVeth, own: rules.own, substitutes: substitutes) }
 
     func refusedByProgram(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener
-        if !listeners[index].hasBeenReached, MonotonicTime.current() < patience {
+        if !listeners[index].hasBeenReached, MonotonicTime.current() < timeout {
             connection.pointee.route = .client
             return waiting.append((connection, connection.pointee.number))
         }
-        (listeners[index].route, listeners[index].standInRoute) = (.client, .standIn)
+        listeners[index].route = .client
+        listeners[index].standInRoute = .standIn
         note(.refused(.workloadRefused), connection, rule: "nothing listens at \(target(of: connection))/tcp")
         drop(connection, isReset: true)
     }

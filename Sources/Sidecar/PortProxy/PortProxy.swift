@@ -6,7 +6,7 @@
 //                                            ▲                                        │
 //                     SidecarCore ── PortProxyRules                       PortProxyReport ──────┘──▶ SidecarCore ──▶ records
 //
-//   The event loop carries the mesh's flows, and thousands of strangers mustn't stand in their way. So the door decides
+//   The event loop carries the mesh's flows, and thousands of outside clients mustn't stand in their way. So the port proxy decides
 //   by a value that the core has made beforehand, moves the bytes itself, and tells the core in batches. `epoch` counts
 //   the values: before it moves a byte the thread compares it, and where there is a newer one it takes that first, and
 //   ends every connection that is no longer allowed.
@@ -64,11 +64,11 @@ final class PortProxy: @unchecked Sendable {
     var listeners: [Listener] = []
     /// The listeners are the next sidecar's.
     private var hasStopped = false
-    let standIns: SharedStandIns
+    let substitutes: SharedSubstituteAddresses
     var reports: [PortProxyReport] = []
     var arrivals: [PortProxyArrival] = []
     /// Until then a refusal is a program that is still starting.
-    var patience = MonotonicTime(nanoseconds: .max)
+    var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
     let descriptorsMaximum: Int
     /// No connection has one above it.
@@ -78,7 +78,7 @@ final class PortProxy: @unchecked Sendable {
     var again: [(UnsafeMutablePointer<PortProxyConnection>, UInt64, isFromClient: Bool)] = []
     /// Connections whose program isn't there yet.
     var waiting: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
-    var greeting: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
+    var sendingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
     /// Clients that were refused since the last rules; one record each.
     var refused: Set<IPAddress> = []
@@ -91,7 +91,8 @@ final class PortProxy: @unchecked Sendable {
     static let ended: UInt32 = 0x2000 | UInt32(MESH_READY_ERR) | UInt32(MESH_READY_HUP)
 
     init(
-        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false, standIns: SharedStandIns,
+        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false,
+        substitutes: SharedSubstituteAddresses,
         descriptorsMaximum: Int,
         log: @escaping @Sendable (String) -> Void,
         report: @escaping @Sendable ([PortProxyReport], [PortProxyArrival]) -> Void
@@ -101,8 +102,9 @@ final class PortProxy: @unchecked Sendable {
         guard epoll >= 0, mesh_pipe(&ends) == 0 else { throw SystemError("epoll of published ports") }
         pipe = (ends[0], ends[1])
         self.sockets = sockets
-        (self.isVeth, self.servesSites) = (isVeth, servesSites)
-        self.standIns = standIns
+        self.isVeth = isVeth
+        self.servesSites = servesSites
+        self.substitutes = substitutes
         tell = report
         self.log = log
         self.descriptorsMaximum = descriptorsMaximum
@@ -121,7 +123,7 @@ final class PortProxy: @unchecked Sendable {
     ///
     /// - Parameters:
     ///   - sockets: one for each of their entries; -1 where it couldn't be opened.
-    ///   - unused: sockets that the door is to close.
+    ///   - unused: sockets that the port proxy is to close.
     func use(_ rules: PortProxyRules, _ sockets: [Int32], closing unused: [Int32] = []) {
         epoch.add(1, ordering: .releasing)
         post { [self] in
@@ -138,13 +140,14 @@ final class PortProxy: @unchecked Sendable {
         post { [self] in
             hasStopped = true
             for index in listeners.indices where listeners[index].isOpen {
-                (listeners[index].isOpen, listeners[index].isFull) = (false, false)
+                listeners[index].isOpen = false
+                listeners[index].isFull = false
                 _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
             }
         }
     }
 
-    func programRuns(patience: MonotonicTime) { post { [self] in self.patience = patience } }
+    func programRuns(timeout: MonotonicTime) { post { [self] in self.timeout = timeout } }
 
     /// The clients that are connected to the own program at this moment.
     func look() -> [PortProxyReport] {
@@ -205,7 +208,7 @@ final class PortProxy: @unchecked Sendable {
     var pause: Int32 {
         if !again.isEmpty { return 0 }
         if !waiting.isEmpty || listeners.contains(where: \.isFull) { return 5 }
-        return greeting.isEmpty && datagrams.isEmpty ? -1 : 1_000
+        return sendingHeader.isEmpty && datagrams.isEmpty ? -1 : 1_000
     }
 
     func takeInbox() {
@@ -264,7 +267,7 @@ final class PortProxy: @unchecked Sendable {
             let decision = decision(of: connection)
             if !decision.isAllowed { end(connection, decision.reason, isReset: true) }
         }
-        datagrams.decideAnew()
+        datagrams.decideAgain()
     }
 
     /// Nobody else takes connections of a port that is published no more, so they are refused by the kernel.
@@ -285,7 +288,7 @@ final class PortProxy: @unchecked Sendable {
     func decision(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
         // Its proxy was let in; for whom it speaks is asked once that is known.
-        if connection.pointee.stage == .greeting { return rules.entries[entry].decision }
+        if connection.pointee.stage == .sendingHeader { return rules.entries[entry].decision }
         return rules.decision(entry, client: connection.pointee.source.address)
     }
 
@@ -301,9 +304,9 @@ final class PortProxy: @unchecked Sendable {
         waiting.removeAll(keepingCapacity: true)
         for (connection, number) in dials where connection.pointee.number == number { dial(connection) }
         let now = MonotonicTime.current()
-        if !greeting.isEmpty {
-            greeting.removeAll { connection, number in
-                guard connection.pointee.number == number, connection.pointee.stage == .greeting else {
+        if !sendingHeader.isEmpty {
+            sendingHeader.removeAll { connection, number in
+                guard connection.pointee.number == number, connection.pointee.stage == .sendingHeader else {
                     return true
                 }
                 guard now - connection.pointee.since > .seconds(10) else { return false }

@@ -1,4 +1,4 @@
-// One client from outside, and its connection to the workload: plain memory, so that the door moves bytes without
+// One client from outside, and its connection to the workload: plain memory, so that the port proxy moves bytes without
 // counting references.
 
 import Glibc
@@ -10,7 +10,7 @@ import Workloads
 struct PortProxyConnection {
     enum Stage {
         /// It must first say for whom it speaks.
-        case greeting
+        case sendingHeader
         /// The workload hasn't answered yet.
         case connecting
         case open
@@ -122,6 +122,8 @@ struct PortProxyBuffer {
 
     mutating func clear() {
         free(bytes)
-        (bytes, start, end) = (nil, 0, 0)
+        bytes = nil
+        start = 0
+        end = 0
     }
 }

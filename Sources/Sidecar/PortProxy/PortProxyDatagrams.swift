@@ -9,7 +9,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Belongs to the door's thread.
+/// Belongs to the port proxy's thread.
 final class PortProxyDatagrams {
     private struct Key: Hashable {
         var listener: Int
@@ -39,13 +39,13 @@ final class PortProxyDatagrams {
         }
     }
 
-    private unowned let door: PortProxy
+    private unowned let portProxy: PortProxy
     private var associations: [Key: Association] = [:]
     private var bySocket: [Int32: Association] = [:]
     private var nextSweep = MonotonicTime(nanoseconds: 0)
     private var refused: Set<IPAddress> = []
 
-    init(_ door: PortProxy) { self.door = door }
+    init(_ portProxy: PortProxy) { self.portProxy = portProxy }
 
     var isEmpty: Bool { associations.isEmpty }
 
@@ -60,11 +60,11 @@ final class PortProxyDatagrams {
 
     /// What clients have sent.
     func receive(_ listener: Int) {
-        let bytes = door.scratch.baseAddress!
+        let bytes = portProxy.scratch.baseAddress!
         for _ in 0..<64 {
             var ends = mesh_datagram_ends()
             let count = mesh_receive_datagram(
-                door.listeners[listener].descriptor, bytes, PortProxy.scratchBytes, &ends)
+                portProxy.listeners[listener].descriptor, bytes, PortProxy.scratchBytes, &ends)
             guard count >= 0 else { return }
             guard let client = Endpoint(ends), let association = association(listener, client, ends) else {
                 continue
@@ -86,7 +86,7 @@ final class PortProxyDatagrams {
     /// What the program has answered.
     func answer(_ socket: Int32) {
         guard let association = bySocket[socket] else { return }
-        let bytes = door.scratch.baseAddress!
+        let bytes = portProxy.scratch.baseAddress!
         for _ in 0..<64 {
             let count = recv(socket, bytes, PortProxy.scratchBytes, 0)
             if count < 0 {
@@ -96,7 +96,7 @@ final class PortProxyDatagrams {
             association.lastUse = MonotonicTime.current()
             association.sent &+= UInt64(count)
             _ = mesh_answer_datagram(
-                door.listeners[association.key.listener].descriptor, bytes, count, &association.ends)
+                portProxy.listeners[association.key.listener].descriptor, bytes, count, &association.ends)
         }
     }
 
@@ -104,30 +104,32 @@ final class PortProxyDatagrams {
     {
         let key = Key(listener: listener, client: client)
         if let known = associations[key] { return known }
-        guard let entry = door.listeners[listener].entry, associations.count < Limits.associationsMaximum
+        guard let entry = portProxy.listeners[listener].entry, associations.count < Limits.associationsMaximum
         else {
             return nil
         }
-        let decision = door.rules.decision(entry, client: client.address)
-        let port = ServicePort(door.rules.entries[entry].publication.target, .udp)
+        let decision = portProxy.rules.decision(entry, client: client.address)
+        let port = ServicePort(portProxy.rules.entries[entry].publication.target, .udp)
         guard decision.isAllowed else {
             if refused.count < 1_024, refused.insert(client.address).inserted {
-                door.reports.append(
+                portProxy.reports.append(
                     PortProxyReport(
                         .refused(decision.reason), client: client, port: port, rule: decision.rule))
             }
             return nil
         }
         let association = Association(key, port, rule: decision.rule, ends: ends, at: MonotonicTime.current())
-        if door.servesSites { association.route = door.ways.isSeenAsItself(client) ? .client : .loopback }
+        if portProxy.servesSites {
+            association.route = portProxy.ways.isSeenAsItself(client) ? .client : .loopback
+        }
         open(association)
         guard association.socket >= 0 else { return nil }
         associations[key] = association
-        door.reports.append(PortProxyReport(.opened, client: client, port: port, rule: decision.rule))
+        portProxy.reports.append(PortProxyReport(.opened, client: client, port: port, rule: decision.rule))
         return association
     }
 
-    /// Nobody listens where the last datagram went. False: nor anywhere else, and the next begins anew.
+    /// Nobody listens where the last datagram went. False: nor anywhere else, and the next begins again.
     private func tryNext(_ association: Association) -> Bool {
         guard association.sent == 0 else { return false }
         let next = association.route.next
@@ -140,12 +142,12 @@ final class PortProxyDatagrams {
     private func open(_ association: Association) {
         close(association)
         guard
-            let way = door.ways.way(
+            let way = portProxy.ways.way(
                 for: association.key.client, by: association.route, to: association.port.port)
         else { return }
         var kind = way.kind
         kind.use = .datagrams
-        guard let socket = try? door.sockets.take(kind) else { return }
+        guard let socket = try? portProxy.sockets.take(kind) else { return }
         if Socket.bind(socket, to: way.source) != 0 {
             _ = Socket.bind(socket, to: Endpoint(way.source.address, 0))
         }
@@ -155,7 +157,7 @@ final class PortProxyDatagrams {
         }
         association.socket = socket
         bySocket[socket] = association
-        _ = mesh_epoll_want(door.epoll, socket, UInt32(MESH_READY_IN), 0)
+        _ = mesh_epoll_want(portProxy.epoll, socket, UInt32(MESH_READY_IN), 0)
     }
 
     private func close(_ association: Association) {
@@ -168,7 +170,7 @@ final class PortProxyDatagrams {
     private func end(_ association: Association, _ reason: CloseReason) {
         close(association)
         associations[association.key] = nil
-        door.reports.append(
+        portProxy.reports.append(
             PortProxyReport(
                 .closed(reason), client: association.key.client, port: association.port,
                 rule: association.rule,
@@ -176,12 +178,12 @@ final class PortProxyDatagrams {
                 milliseconds: (MonotonicTime.current() - association.since).milliseconds))
     }
 
-    func decideAnew() {
+    func decideAgain() {
         refused = []
         for association in Array(associations.values) {
-            let entry = door.listeners[association.key.listener].entry
+            let entry = portProxy.listeners[association.key.listener].entry
             let decision =
-                entry.map { door.rules.decision($0, client: association.key.client.address) }
+                entry.map { portProxy.rules.decision($0, client: association.key.client.address) }
                 ?? Decision.unpublished
             if !decision.isAllowed { end(association, decision.reason) }
         }

@@ -37,7 +37,8 @@ struct RecordFile {
 
     /// - Parameter fileBytes: what one file holds.
     init(path: String, fileBytes: Int = Limits.recordFileBytesMaximum) {
-        (self.path, self.fileBytes) = (path, fileBytes)
+        self.path = path
+        self.fileBytes = fileBytes
     }
 
     /// Writes the records, then the gap and what was removed of others' records, and the signatures that are due between and after them.
@@ -92,7 +93,8 @@ struct RecordFile {
         lines.sign(isLast: isLast && isAll, isFull: isFull)
         if lines.count > 0 {
             try append(lines.bytes)
-            (chain, signer) = (lines.chain, lines.signer)
+            chain = lines.chain
+            signer = lines.signer
         }
         outcome.written += batch.written
         outcome.isGapWritten = batch.isGapWritten
@@ -122,7 +124,7 @@ struct RecordFile {
 
     private mutating func openIfNeeded() throws(SystemError) {
         guard descriptor < 0 else { return }
-        try RecordFile.makeFolder(of: path)
+        try RecordFile.makeDirectory(of: path)
         let file = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw SystemError("open(\(path))") }
         descriptor = file
@@ -148,10 +150,10 @@ struct RecordFile {
         }
     }
 
-    static func makeFolder(of path: String) throws(SystemError) {
-        let folder = path.split(separator: "/").dropLast()
+    static func makeDirectory(of path: String) throws(SystemError) {
+        let directory = path.split(separator: "/").dropLast()
         var prefix = ""
-        for part in folder {
+        for part in directory {
             prefix += "/" + part
             guard mkdir(prefix, 0o700) == 0 || errno == EEXIST || errno == EACCES || errno == EROFS else {
                 throw SystemError("mkdir(\(prefix))")

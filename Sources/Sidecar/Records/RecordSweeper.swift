@@ -5,7 +5,7 @@
 //                .rights/NAMESPACE.NAME             `WorkloadConfiguration.rights` of the last instance
 //                .swept                             when all workloads were last looked at
 //
-// Those that run have a folder in the runtime folder, and hold a lock on the file that they write.
+// Those that run have a directory in the runtime directory, and hold a lock on the file that they write.
 
 import Glibc
 import Identity
@@ -27,7 +27,10 @@ struct RecordSweeper {
         rights: WorkloadConfiguration? = nil
     ) {
         self.rights = rights
-        (self.paths, self.workload, self.instance, self.bound) = (paths, workload, "\(instance)", bound)
+        self.paths = paths
+        self.workload = workload
+        self.instance = "\(instance)"
+        self.bound = bound
     }
 
     private var root: String { paths.state + "/records" }
@@ -69,12 +72,13 @@ struct RecordSweeper {
         return RecordRemoval.all(of: over)
     }
 
-    private static let pause = MonotonicTime.Span.seconds(3600)
+    private static let pause = MonotonicTime.Duration.seconds(3600)
 
     static func note(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
-        let (path, bytes) = (paths.rightsFile("\(rights.workload)"), rights.encoded())
+        let path = paths.rightsFile("\(rights.workload)")
+        let bytes = rights.encoded()
         guard FileBytes.read(path, limit: Limits.smallFileBytesMaximum) != bytes else { return }
-        try? RecordFile.makeFolder(of: path)
+        try? RecordFile.makeDirectory(of: path)
         try? FileBytes.replace(path, with: bytes, isDurable: false)
     }
 
@@ -87,12 +91,13 @@ struct RecordSweeper {
             unlink(path)
             return
         }
-        try? RecordFile.makeFolder(of: path)
+        try? RecordFile.makeDirectory(of: path)
         try? FileBytes.replace(path, with: Array(bound.description.utf8), isDurable: false)
     }
 
-    private func bound(of place: String) -> RecordBound? {
-        guard let bytes = FileBytes.read("\(root)/\(place)/kept", limit: Limits.smallFileBytesMaximum) else {
+    private func bound(of location: String) -> RecordBound? {
+        guard let bytes = FileBytes.read("\(root)/\(location)/kept", limit: Limits.smallFileBytesMaximum)
+        else {
             return nil
         }
         return try? ConfigurationGrammar.recordBound(String(decoding: bytes, as: UTF8.self))
@@ -101,20 +106,20 @@ struct RecordSweeper {
     // MARK: Files
 
     /// Each instance's files, the one that is written first.
-    private func series(of place: String) -> [RecordSweep.Series: [String]] {
+    private func series(of location: String) -> [RecordSweep.Series: [String]] {
         var found: [String: (series: RecordSweep.Series, files: [String])] = [:]
-        for name in RecordSweeper.list("\(root)/\(place)").sorted(by: RecordSweeper.isNewer) {
+        for name in RecordSweeper.list("\(root)/\(location)").sorted(by: RecordSweeper.isNewer) {
             guard let dot = name.firstIndex(of: "."), name[dot...].hasPrefix(".jsonl"),
-                let status = RecordSweeper.status("\(root)/\(place)/\(name)")
+                let status = RecordSweeper.status("\(root)/\(location)/\(name)")
             else { continue }
             let instance = String(name[..<dot])
             var entry =
                 found[instance]
                 ?? (
                     RecordSweep.Series(
-                        workload: place, instance: instance, bytes: 0, modified: 0,
+                        workload: location, instance: instance, bytes: 0, modified: 0,
                         isRunning: instance == self.instance
-                            || access("\(paths.instancesFolder)/\(instance.prefix(16))", F_OK) == 0), []
+                            || access("\(paths.instancesDirectory)/\(instance.prefix(16))", F_OK) == 0), []
                 )
             entry.series.bytes += UInt64(max(0, status.st_blocks)) * 512
             entry.series.modified = max(entry.series.modified, Int64(status.st_mtim.tv_sec))
@@ -131,11 +136,11 @@ struct RecordSweeper {
 
     /// The newest goes first: whatever is left then still begins as its sidecar wrote it.
     private func remove(_ series: RecordSweep.Series, _ names: [String]) -> Bool {
-        let folder = "\(root)/\(series.workload)"
-        let file = open("\(folder)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)
+        let directory = "\(root)/\(series.workload)"
+        let file = open("\(directory)/\(series.instance).jsonl", O_RDONLY | O_CLOEXEC)
         defer { if file >= 0 { close(file) } }
         if file >= 0, flock(file, LOCK_EX | LOCK_NB) < 0, errno == EAGAIN { return false }
-        return names.allSatisfy { unlink("\(folder)/\($0)") == 0 || errno == ENOENT }
+        return names.allSatisfy { unlink("\(directory)/\($0)") == 0 || errno == ENOENT }
     }
 
     private static func status(_ path: String) -> stat? {

@@ -53,7 +53,7 @@ final class RecordWriter: @unchecked Sendable {
     private let pressed: @Sendable (Bool) -> Void
 
     /// - Parameters:
-    ///   - path: the records file; its folder and those above it are made with mode 0700.
+    ///   - path: the records file; its directory and those above it are made with mode 0700.
     ///   - fileBytes: what one file holds.
     ///   - sweeper: what looks after the records of ended instances.
     ///   - signer: nobody's signature stands in the file before `renew`.
@@ -87,31 +87,31 @@ final class RecordWriter: @unchecked Sendable {
     }
 
     func append(_ record: FlowRecord) {
-        let news = lock.withLock { () -> Bool? in
+        let change = lock.withLock { () -> Bool? in
             guard !isClosing else {
                 countsSoFar.dropped += 1
                 return nil
             }
             guard backlog.append(record) else {
                 countsSoFar.dropped += 1
-                return pressureNews()
+                return pressureChange()
             }
             // The thread takes all there is at once; it is woken for the first.
             if backlog.count == 1 { lock.notify() }
             startIfNeeded()
-            return pressureNews()
+            return pressureChange()
         }
-        if let news { pressed(news) }
+        if let change { pressed(change) }
     }
 
     /// Writes what is queued and ends. False when the time has passed first.
-    func close(atMost span: MonotonicTime.Span) -> Bool {
+    func close(atMost duration: MonotonicTime.Duration) -> Bool {
         lock.lock()
         defer { lock.unlock() }
         isClosing = true
         lock.notify()
         while isStarted, !isClosed {
-            guard lock.wait(atMost: span) else { return false }
+            guard lock.wait(atMost: duration) else { return false }
         }
         return true
     }
@@ -128,15 +128,15 @@ final class RecordWriter: @unchecked Sendable {
     }
 
     /// What `pressed` hasn't been told yet.
-    private func pressureNews() -> Bool? {
+    private func pressureChange() -> Bool? {
         guard backlog.isPressed != toldPressed else { return nil }
         toldPressed = backlog.isPressed
         return toldPressed
     }
 
     /// What follows closely is written with it: a wake-up a record would cost more than the record.
-    private static let gathering = MonotonicTime.Span.milliseconds(10)
-    private static let retry = MonotonicTime.Span.seconds(1)
+    private static let gathering = MonotonicTime.Duration.milliseconds(10)
+    private static let retry = MonotonicTime.Duration.seconds(1)
 
     // MARK: On the thread
 
@@ -180,15 +180,15 @@ final class RecordWriter: @unchecked Sendable {
     }
 
     private func settle(_ outcome: RecordFile.Outcome, _ gap: RecordGap?) {
-        let news = lock.withLock { () -> Bool? in
+        let change = lock.withLock { () -> Bool? in
             countsSoFar.written += UInt64(outcome.written)
             countsSoFar.lines += UInt64(outcome.lines)
             countsSoFar.signatures += UInt64(outcome.signatures)
             if outcome.isGapWritten { countsSoFar.gaps += 1 }
             backlog.settle(written: outcome.written, unwritten: gap, isRefused: outcome.failure != nil)
-            return pressureNews()
+            return pressureChange()
         }
-        if let news { pressed(news) }
+        if let change { pressed(change) }
     }
 
     /// Waits for something to do and adds it to `batch` and `gap`.

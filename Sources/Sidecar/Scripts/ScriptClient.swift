@@ -21,21 +21,21 @@ final class ScriptClient: ScriptEngine {
 
     private let starter: any ScriptStarter
     private let log: (Int, String) -> Void
-    private let patience: MonotonicTime.Span
+    private let timeout: MonotonicTime.Duration
     private var channel: Int32 = -1
     private var deadline = MonotonicTime(nanoseconds: 0)
     /// The code of each library that the process has loaded.
     private var libraries: [ByteString: ByteString] = [:]
 
     /// - Parameters:
-    ///   - patience: how long a script may take.
+    ///   - timeout: how long a script may take.
     ///   - log: takes what scripts log, with Redis's level, 0 to 3.
     init(
-        starter: any ScriptStarter, patience: MonotonicTime.Span = Limits.scriptTimeout,
+        starter: any ScriptStarter, timeout: MonotonicTime.Duration = Limits.scriptTimeout,
         log: @escaping (Int, String) -> Void
     ) {
         self.starter = starter
-        self.patience = patience
+        self.timeout = timeout
         self.log = log
     }
 
@@ -171,7 +171,7 @@ final class ScriptClient: ScriptEngine {
 
     /// A new script's time begins.
     private func open() throws(Failure) {
-        deadline = MonotonicTime.current() + patience
+        deadline = MonotonicTime.current() + timeout
         if channel >= 0, isClosed { end() }
         guard channel < 0 else { return }
         guard let ends = Socket.pair(isBlocking: true) else { throw Failure(SystemError("socketpair")) }
@@ -195,7 +195,8 @@ final class ScriptClient: ScriptEngine {
     private func end() {
         guard channel >= 0 else { return }
         close(channel)
-        (channel, libraries) = (-1, [:])
+        channel = -1
+        libraries = [:]
         starter.endScripts()
     }
 
@@ -249,7 +250,7 @@ final class ScriptClient: ScriptEngine {
             throw Failure(SystemError("its process"))
         }
         guard MonotonicTime.current() < deadline else {
-            throw Failure("the script was ended: it isn't done after \(patience.seconds) s")
+            throw Failure("the script was ended: it isn't done after \(timeout.seconds) s")
         }
     }
 
@@ -267,7 +268,7 @@ extension Limits {
     /// What one script may execute: about a second of the processor.
     static let scriptInstructionsMaximum: UInt64 = 200_000_000
     /// How long a script may take, whatever it does.
-    static let scriptTimeout = MonotonicTime.Span.seconds(5)
+    static let scriptTimeout = MonotonicTime.Duration.seconds(5)
     /// What a script is given or gives at once: all its arguments, a command's reply, its own reply.
     static let scriptMessageMaximum = 64 << 20
     /// Address space of the process, so that a script's memory is bounded.

@@ -21,10 +21,10 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-final class FlowSocket: WorkloadFlow, SocketUser {
+final class FlowSocket: WorkloadFlow, SocketHandler {
     let handle: FlowHandle
     let isOutbound: Bool
-    /// Resets the workload's connection where closing the socket doesn't: one of the userland stack's.
+    /// Resets the workload's connection where closing the socket doesn't: one of the user-space stack's.
     var resetsWorkload: (() -> Void)?
     /// Whether the stack can't have heard of that reset yet.
     var isResetWaiting: (() -> Bool)?

@@ -43,11 +43,12 @@ final class LentFlow: WorkloadFlow, FlowMeter {
 
     var bytesSent: UInt64 { (counted ?? count()).sent }
     var bytesReceived: UInt64 { (counted ?? count()).received }
-    var answerSpan: MonotonicTime.Span? { account?.answerSpan }
+    var answerTimeout: MonotonicTime.Duration? { account?.answerTimeout }
 
     /// What the workload has sent, and received.
     private func count() -> (sent: UInt64, received: UInt64) {
-        var (toWorkload, fromWorkload) = (UInt64(0), UInt64(0))
+        var toWorkload = UInt64(0)
+        var fromWorkload = UInt64(0)
         var end = MESH_PEER_GOES_ON
         guard mesh_count_bytes(socket, &toWorkload, &fromWorkload, &end) == 0 else { return (0, 0) }
         let hasEnded =

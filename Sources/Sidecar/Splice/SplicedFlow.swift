@@ -165,7 +165,7 @@ final class SplicedFlow: WorkloadFlow {
         let answer = permit.firstSent.flatMap { sent in
             permit.firstReceived.map { sent - min($0, sent) }
         }
-        let account = FlowAccount(hasCallerEnded: caller.hasEnded, answerSpan: answer)
+        let account = FlowAccount(hasCallerEnded: caller.hasEnded, answerTimeout: answer)
         link?.send(.account(stream, account))
         link?.reset(stream, reason)
         owner.flowEnded(self, reason)
@@ -207,7 +207,7 @@ final class SplicedFlow: WorkloadFlow {
 }
 
 /// One of its two ends.
-private final class SplicedSocket: SocketUser {
+private final class SplicedSocket: SocketHandler {
     unowned var flow: SplicedFlow!
     /// -1 before it has come, and once it is closed.
     var descriptor: Int32 = -1

@@ -19,7 +19,7 @@ import SystemIO
 import Transport
 import Workloads
 
-final class ChannelHub: TurnUser {
+final class ChannelHub: TurnHandler {
     typealias Message = (channel: [UInt8], text: [UInt8])
 
     struct Counts {
@@ -193,10 +193,16 @@ final class SubscriberStream: StreamEnd {
     private var verdicts = ChannelVerdicts()
 
     init(_ id: FlowHandle, _ peer: WorkloadName, _ sender: ChannelSender, hub: ChannelHub) {
-        (self.id, self.peer, self.sender, self.hub) = (id, peer, sender, hub)
+        self.id = id
+        self.peer = peer
+        self.sender = sender
+        self.hub = hub
     }
 
-    func join(_ link: PeerLink, _ stream: StreamID) { (self.link, self.stream) = (link, stream) }
+    func join(_ link: PeerLink, _ stream: StreamID) {
+        self.link = link
+        self.stream = stream
+    }
 
     func send(_ messages: [ChannelHub.Message]) {
         var hasMissed = false
@@ -249,10 +255,16 @@ final class PublisherStream: StreamEnd {
     private var verdicts = ChannelVerdicts()
 
     init(_ id: FlowHandle, _ peer: WorkloadName, _ receiver: ChannelReceiver, hub: ChannelHub) {
-        (self.id, self.peer, self.receiver, self.hub) = (id, peer, receiver, hub)
+        self.id = id
+        self.peer = peer
+        self.receiver = receiver
+        self.hub = hub
     }
 
-    func join(_ link: PeerLink, _ stream: StreamID) { (self.link, self.stream) = (link, stream) }
+    func join(_ link: PeerLink, _ stream: StreamID) {
+        self.link = link
+        self.stream = stream
+    }
 
     /// It is short, and the link keeps what has no credit.
     func stateInterest() { _ = link?.write(ByteBuffer(bytes: receiver.interest), on: stream) }

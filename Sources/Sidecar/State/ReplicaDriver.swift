@@ -19,7 +19,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     private let loop: StateLoop
     private let reporter: StateReporter
     private let end: @Sendable () -> Void
-    private let pulse: StatePulse?
+    private let pulse: StateKeepalive?
     private var replica: Replica
     private var disk: StateDisk?
     /// For background jobs that clients wait for, and for the others.
@@ -29,7 +29,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     /// One that this thread does itself, once all answers of the turn are written.
     private var ownJob: DiskJob?
     /// How long the disk took for the last one.
-    private var lastSpan = MonotonicTime.Span.seconds(1)
+    private var lastDuration = MonotonicTime.Duration.seconds(1)
     private var effects: [StateReplica.Effect] = []
     /// Other workloads subscribe.
     private var isWatched = false
@@ -37,8 +37,11 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     /// What the workload's config grants its state, in bytes.
     let memory: Int
 
-    init(_ settings: StateSettings, _ replica: Replica, in around: StateSurroundings) {
-        (loop, reporter, pulse, end) = (around.loop, around.reporter, around.pulse, around.end)
+    init(_ settings: StateSettings, _ replica: Replica, in around: StateDependencies) {
+        loop = around.loop
+        reporter = around.reporter
+        pulse = around.pulse
+        end = around.end
         memory = Int(clamping: settings.configuration.memory)
         self.replica = replica
         self.replica.use(
@@ -47,10 +50,10 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             })
         if let pulse { self.replica.leavePulses { pulse.leave($0) } }
         do {
-            disk = try StateDisk(folder: around.folder) { [weak loop] outcome, span in
+            disk = try StateDisk(directory: around.directory) { [weak loop] outcome, duration in
                 loop?.post(isUrgent: false) { [weak self] in
                     self?.jobs -= 1
-                    self?.handle(outcome, after: span)
+                    self?.handle(outcome, after: duration)
                 }
             }
             let deliver: @Sendable (BackgroundJob) -> Void = { [weak loop] job in loop?.post { job.finish() }
@@ -78,8 +81,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         loop.post { self.takeRequests() }
     }
 
-    private func handle(_ outcome: DiskOutcome, after span: MonotonicTime.Span) {
-        lastSpan = span
+    private func handle(_ outcome: DiskOutcome, after duration: MonotonicTime.Duration) {
+        lastDuration = duration
         work { replica.handle(outcome, at: $0, effects: &effects) }
         carryOut()
     }
@@ -87,7 +90,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     /// To wake the disk's thread and be woken takes as long as a quick disk's sync, which nobody here has anything else to
     /// do than wait for.
     private func perform(_ job: DiskJob) {
-        if jobs == 0, ownJob == nil, job.isCommit, lastSpan < replica.syncTimeout {
+        if jobs == 0, ownJob == nil, job.isCommit, lastDuration < replica.syncTimeout {
             ownJob = job
             return
         }
@@ -107,8 +110,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         guard let job = ownJob, let disk else { return false }
         ownJob = nil
         pulse?.awaitsDisk(at: MonotonicTime.current())
-        let (outcome, span) = disk.performHere(job)
-        handle(outcome, after: span)
+        let (outcome, duration) = disk.performHere(job)
+        handle(outcome, after: duration)
         return true
     }
 
@@ -218,7 +221,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
 
 extension StateSettings {
     /// On the state's thread.
-    func keeper(_ around: StateSurroundings) -> any ReplicaDriving {
+    func makeDriver(_ around: StateDependencies) -> any ReplicaDriving {
         var random = SystemRandomNumberGenerator()
         let now = Now.current()
         if isStrong {
@@ -241,7 +244,8 @@ extension StateSettings {
         settings.isGuest = isGuest
         settings.core.isWitness = isWitness
         settings.otherFiles = otherGroup
-        (settings.workload, settings.folder) = (workload, path)
+        settings.workload = workload
+        settings.directory = path
         return settings
     }
 

@@ -18,7 +18,10 @@ final class StateChannel {
         var kind: UInt8
         var fields: [[UInt8]]
 
-        init(_ kind: UInt8, _ fields: [[UInt8]] = []) { (self.kind, self.fields) = (kind, fields) }
+        init(_ kind: UInt8, _ fields: [[UInt8]] = []) {
+            self.kind = kind
+            self.fields = fields
+        }
     }
 
     enum Input { case some, more, nothing, end }
@@ -81,7 +84,7 @@ final class StateChannel {
         return true
     }
 
-    /// Waits for bits of POLL…; -1 milliseconds are for ever. False: the time has passed.
+    /// Waits for bits of POLL…; -1 milliseconds mean no limit. False: the time has passed.
     func wait(for events: Int32, milliseconds: Int32 = -1) -> Bool {
         while true {
             let outcome = Poll.wait(
@@ -98,7 +101,8 @@ final class StateChannel {
         start = 0
         var size = 0
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: Int(MESH_DESCRIPTORS_MAXIMUM)) { found in
-            var (count, sender) = (0, pid_t(0))
+            var count = 0
+            var sender = pid_t(0)
             size = mesh_receive(
                 descriptor, buffer.baseAddress, buffer.count, found.baseAddress, found.count, &count, &sender)
             if size < 0, errno != EAGAIN { size = 0 }

@@ -5,12 +5,12 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// The thread that works a state's folder: jobs go in from the state's thread, outcomes come back in order.
+/// The thread that works a state's directory: jobs go in from the state's thread, outcomes come back in order.
 ///
 /// A sync that takes long holds up nothing but the jobs behind it. One that is over before two threads have woken each
 /// other is done by who wants it (`performHere`).
 ///
-/// `@unchecked Sendable`: `queue` and what follows it are touched under `lock` only; the folder belongs to
+/// `@unchecked Sendable`: `queue` and what follows it are touched under `lock` only; the directory belongs to
 /// the thread while it has jobs, and else to who gives them.
 final class StateDisk: @unchecked Sendable {
     private let lock = ThreadLock()
@@ -18,16 +18,16 @@ final class StateDisk: @unchecked Sendable {
     private var isClosing = false
     private var isEnded = false
 
-    private var folder: StateFolder?
-    private let deliver: @Sendable (DiskOutcome, MonotonicTime.Span) -> Void
+    private var directory: StateDirectory?
+    private let deliver: @Sendable (DiskOutcome, MonotonicTime.Duration) -> Void
 
     /// - Parameters:
-    ///   - folder: given away; nobody else touches it from here on.
+    ///   - directory: given away; nobody else touches it from here on.
     ///   - deliver: called on the disk's thread with each outcome, and how long the job took.
     init(
-        folder: StateFolder, deliver: @escaping @Sendable (DiskOutcome, MonotonicTime.Span) -> Void
+        directory: StateDirectory, deliver: @escaping @Sendable (DiskOutcome, MonotonicTime.Duration) -> Void
     ) throws(SystemError) {
-        self.folder = folder
+        self.directory = directory
         self.deliver = deliver
         try startThread(named: "mesh-state-disk") { self.run() }
     }
@@ -40,27 +40,27 @@ final class StateDisk: @unchecked Sendable {
     }
 
     /// Does a job on the caller's thread, who has to have heard the outcomes of all before it.
-    func performHere(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Span) {
-        guard let folder else { preconditionFailure("a job for a disk that is closed") }
-        return StateDisk.perform(job, in: folder)
+    func performHere(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
+        guard let directory else { preconditionFailure("a job for a disk that is closed") }
+        return StateDisk.perform(job, in: directory)
     }
 
     private static func perform(
-        _ job: DiskJob, in folder: StateFolder
-    ) -> (DiskOutcome, MonotonicTime.Span) {
+        _ job: DiskJob, in directory: StateDirectory
+    ) -> (DiskOutcome, MonotonicTime.Duration) {
         let begun = MonotonicTime.current()
-        let outcome = folder.perform(job)
+        let outcome = directory.perform(job)
         return (outcome, MonotonicTime.current() - begun)
     }
 
-    /// Performs what is queued, gives the folder up and ends. False when the time has passed first.
-    func close(atMost span: MonotonicTime.Span) -> Bool {
+    /// Performs what is queued, gives the directory up and ends. False when the time has passed first.
+    func close(atMost duration: MonotonicTime.Duration) -> Bool {
         lock.lock()
         defer { lock.unlock() }
         isClosing = true
         lock.notify()
         while !isEnded {
-            guard lock.wait(atMost: span) else { return isEnded }
+            guard lock.wait(atMost: duration) else { return isEnded }
         }
         return true
     }
@@ -70,12 +70,12 @@ final class StateDisk: @unchecked Sendable {
     private func run() {
         while let jobs = next() {
             for job in jobs {
-                guard let folder else { continue }
-                let (outcome, span) = StateDisk.perform(job, in: folder)
-                deliver(outcome, span)
+                guard let directory else { continue }
+                let (outcome, duration) = StateDisk.perform(job, in: directory)
+                deliver(outcome, duration)
             }
         }
-        folder = nil
+        directory = nil
         lock.withLock {
             isEnded = true
             lock.notify()
@@ -102,7 +102,7 @@ extension DiskJob {
             switch operation {
             case .write(_, _, let bytes): bytes.count <= Limits.stateQuickJobBytes
             case .sync: true
-            case .list, .read, .preallocate, .rename, .remove, .syncFolder: false
+            case .list, .read, .preallocate, .rename, .remove, .syncDirectory: false
             }
         }
         if areQuick, case .sync? = operations.last { return true }

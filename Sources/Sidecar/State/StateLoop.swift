@@ -72,7 +72,7 @@ final class StateLoop: @unchecked Sendable {
     private var halted: [Connection] = []
     /// Bytes that wait for clients to take them, all together.
     private var unsent = 0
-    private var nextLook = MonotonicTime(nanoseconds: 0)
+    private var nextCheck = MonotonicTime(nanoseconds: 0)
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: StateLoop.readBytes, alignment: 16)
 
     private final class Connection {
@@ -113,7 +113,9 @@ final class StateLoop: @unchecked Sendable {
 
     /// - Parameter descriptors: how many the process may have.
     init(local: String, sidecar: Int32, descriptors: Int) throws(SystemError) {
-        (self.local, self.sidecar, clientDescriptors) = (local, sidecar, descriptors - 64)
+        self.local = local
+        self.sidecar = sidecar
+        clientDescriptors = descriptors - 64
         var ends: [Int32] = [-1, -1]
         epoll = mesh_epoll_create()
         guard epoll >= 0 else { throw SystemError("epoll_create1") }
@@ -204,12 +206,12 @@ final class StateLoop: @unchecked Sendable {
     private func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
         while true {
-            var patience = fallAsleep()
-            if patience != 0, owner?.readsLater == true {
-                awaitPost(patience)
-                patience = 0
+            var timeout = fallAsleep()
+            if timeout != 0, owner?.readsLater == true {
+                awaitPost(timeout)
+                timeout = 0
             }
-            let count = mesh_epoll_ready(epoll, &ready, 128, patience)
+            let count = mesh_epoll_ready(epoll, &ready, 128, timeout)
             takeInbox()
             let found = ready.prefix(Int(max(0, count)))
             // Replicas first, however many clients are ready.
@@ -237,34 +239,35 @@ final class StateLoop: @unchecked Sendable {
 
     /// From here on `post` wakes the thread.
     ///
-    /// - Returns: Milliseconds that it may sleep; -1: for ever; 0: something is in the inbox.
+    /// - Returns: Milliseconds that it may sleep; -1: no limit; 0: something is in the inbox.
     private func fallAsleep() -> Int32 {
-        let patience = patience()
+        let timeout = timeout()
         let wantsAll = owner?.wantsOutcomes ?? true
         lock.lock()
         defer { lock.unlock() }
         guard inbox.isEmpty else { return 0 }
-        (isAsleep, isPatient) = (true, !wantsAll)
-        return wantsAll ? patience : StateLoop.atMost(StateLoop.timeoutMaximum, patience)
+        isAsleep = true
+        isPatient = !wantsAll
+        return wantsAll ? timeout : StateLoop.atMost(StateLoop.timeoutMaximum, timeout)
     }
 
     /// Milliseconds until the owner wants a turn; rounded up, so that it doesn't come too early.
-    private func patience() -> Int32 {
+    private func timeout() -> Int32 {
         // Somebody may have stopped reading.
         let most = unsent > Limits.stateOutputPause ? Int32(Limits.stateStallLook.milliseconds) : -1
         guard let deadline = owner?.nextDeadline() else { return most }
         let left = deadline - MonotonicTime.current()
-        let patience = Int32(clamping: (left.nanoseconds + 999_999) / 1_000_000)
-        return most < 0 ? patience : min(most, patience)
+        let timeout = Int32(clamping: (left.nanoseconds + 999_999) / 1_000_000)
+        return most < 0 ? timeout : min(most, timeout)
     }
 
-    private static func atMost(_ maximum: Int32, _ patience: Int32) -> Int32 {
-        patience < 0 ? maximum : min(maximum, patience)
+    private static func atMost(_ maximum: Int32, _ timeout: Int32) -> Int32 {
+        timeout < 0 ? maximum : min(maximum, timeout)
     }
 
-    private func awaitPost(_ patience: Int32) {
+    private func awaitPost(_ timeout: Int32) {
         var waking = [pipe.0, sidecar].map(Poll.Source.input)
-        Poll.wait(for: &waking, milliseconds: Int(StateLoop.atMost(StateLoop.readingLaterMaximum, patience)))
+        Poll.wait(for: &waking, milliseconds: Int(StateLoop.atMost(StateLoop.readingLaterMaximum, timeout)))
     }
 
     private func handle(_ readiness: mesh_readiness) {
@@ -368,8 +371,8 @@ final class StateLoop: @unchecked Sendable {
     /// Closes those who don't take what waits for them, where that holds up themselves or everybody's memory.
     private func giveUpOnStalled() {
         let now = MonotonicTime.current()
-        guard now >= nextLook else { return }
-        nextLook = now + Limits.stateStallLook
+        guard now >= nextCheck else { return }
+        nextCheck = now + Limits.stateStallLook
         let late = clients.values.filter { !$0.output.isEmpty }.sorted { $0.lastTaken < $1.lastTaken }
         for connection in late {
             let idle = now - connection.lastTaken
@@ -408,7 +411,7 @@ extension Limits {
     /// What is kept in one piece, unless a single reply is longer.
     static let stateOutputPiece = 1 << 20
     /// How often those are looked for who don't read.
-    static let stateStallLook = MonotonicTime.Span.seconds(1)
+    static let stateStallLook = MonotonicTime.Duration.seconds(1)
     /// A client that reads no replies, while its requests aren't read either, is closed after this.
-    static let stateStallTimeout = MonotonicTime.Span.seconds(30)
+    static let stateStallTimeout = MonotonicTime.Duration.seconds(30)
 }

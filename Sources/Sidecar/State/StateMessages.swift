@@ -10,7 +10,7 @@ import Workloads
 struct StateSettings: Equatable, Sendable {
     /// `namespace/name`.
     var workload: String
-    /// The folder as people find it, for messages.
+    /// The directory as people find it, for messages.
     var path: String
     var replica: [UInt8]
     var group: StateGroup
@@ -20,7 +20,7 @@ struct StateSettings: Equatable, Sendable {
     /// The address that clients dial.
     var address: String
     var isStrong: Bool
-    /// The strong state's group that this replica begins, if its folder is empty.
+    /// The strong state's group that this replica begins, if its directory is empty.
     var founds: UInt64?
     /// It runs beside others.
     var isGuest: Bool
@@ -34,7 +34,7 @@ enum StateRequest: Equatable {
     case begin(StateSettings)
     /// With a listening socket.
     case listen
-    /// With a connection that the userland stack has accepted.
+    /// With a connection that the user-space stack has accepted.
     case adopt(from: String)
     case replicaUp(InstanceID)
     case replicaDown(InstanceID)

@@ -4,9 +4,9 @@
 //
 //   program ── RESP ──▶ mesh-sidecar state ── replicas' messages ──▶ mesh-sidecar ── sessions ──▶ other replicas
 //                          │         └── mesh-sidecar scripts
-//                          └── the replica's folder, which is its whole file system
+//                          └── the replica's directory, which is its whole file system
 //
-//   The launcher executes it anew, so none of the sidecar's memory is in it. It accepts clients from a socket that the
+//   The launcher executes it again, so none of the sidecar's memory is in it. It accepts clients from a socket that the
 //   sidecar has opened, and can open none itself. `StateLoop` does the work, on a thread of its own. The first thread
 //   stays free: it speaks for the replica during a long command, and ends the process as soon as the sidecar is gone.
 
@@ -30,7 +30,7 @@ enum StateProcess {
         Sidecar.growDescriptorTable()
         let reporter = StateReporter(StateChannel(descriptor: StateLaunch.channelDescriptor))
         var step: UnsafePointer<CChar>?
-        let root = mesh_sandbox_in_folder(UInt32(descriptors), StateLaunch.folderDescriptor, &step)
+        let root = mesh_sandbox_in_directory(UInt32(descriptors), StateLaunch.directoryDescriptor, &step)
         guard root >= 0 else {
             let failure = SystemError("can't \(step.map { String(cString: $0) } ?? "enter the sandbox")")
             reporter.send(.failed("its process has no sandbox: \(failure)"))
@@ -38,7 +38,8 @@ enum StateProcess {
         }
         let failures = Confinement.enterAsState()
         serve(
-            reporter, folder: [root, StateLaunch.lockDescriptor], descriptors: descriptors, failures: failures
+            reporter, directory: [root, StateLaunch.lockDescriptor], descriptors: descriptors,
+            failures: failures
         ) { _exit(0) }
         _exit(0)
     }
@@ -46,12 +47,12 @@ enum StateProcess {
     /// Returns when the sidecar has closed the channel.
     ///
     /// - Parameters:
-    ///   - folder: `StateFolder.descriptors`.
+    ///   - directory: `StateDirectory.descriptors`.
     ///   - descriptors: how many the process may have.
     ///   - failures: of the confinement.
     ///   - end: ends the channel, once the state is closed or has failed.
     static func serve(
-        _ reporter: StateReporter, folder: [Int32], descriptors: Int, failures: [SystemError],
+        _ reporter: StateReporter, directory: [Int32], descriptors: Int, failures: [SystemError],
         end: @escaping @Sendable () -> Void
     ) {
         reporter.send(
@@ -62,16 +63,17 @@ enum StateProcess {
             reporter.send(.log(.error, "the state is less well confined than it should be: can't \(failure)"))
         }
         guard let settings = awaitSettings(on: reporter.channel) else { return end() }
-        let pulse = settings.isStrong ? StatePulse() : nil
+        let pulse = settings.isStrong ? StateKeepalive() : nil
         do throws(SystemError) {
             let loop = try StateLoop(
                 local: settings.address, sidecar: reporter.channel.descriptor, descriptors: descriptors)
             try loop.start { loop in
-                let folder = StateFolder(path: settings.path, descriptors: folder)
-                let keeper = settings.keeper(
-                    StateSurroundings(loop: loop, folder: folder, reporter: reporter, pulse: pulse, end: end))
-                keeper.start()
-                return keeper
+                let directory = StateDirectory(path: settings.path, descriptors: directory)
+                let driver = settings.makeDriver(
+                    StateDependencies(
+                        loop: loop, directory: directory, reporter: reporter, pulse: pulse, end: end))
+                driver.start()
+                return driver
             }
         } catch {
             reporter.send(.failed("\(error)"))
@@ -92,7 +94,7 @@ enum StateProcess {
     }
 
     /// Repeats the replica's heartbeat while its thread is busy, and gives memory back after a burst of work.
-    private static func watch(_ reporter: StateReporter, _ pulse: StatePulse?) {
+    private static func watch(_ reporter: StateReporter, _ pulse: StateKeepalive?) {
         var look = (due: MonotonicTime.current() + .seconds(1), used: clock(), wasBusy: true)
         while !reporter.channel.wait(for: 0, milliseconds: pulse == nil ? 1000 : 200) {
             let now = MonotonicTime.current()
@@ -108,11 +110,11 @@ enum StateProcess {
 }
 
 /// The parts that a replica's shell works with.
-struct StateSurroundings {
+struct StateDependencies {
     let loop: StateLoop
-    let folder: StateFolder
+    let directory: StateDirectory
     let reporter: StateReporter
     /// Speaks for a strong replica while the state's thread is busy.
-    let pulse: StatePulse?
+    let pulse: StateKeepalive?
     let end: @Sendable () -> Void
 }

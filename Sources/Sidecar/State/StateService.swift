@@ -4,12 +4,12 @@
 //
 //   ask the launcher ──▶ began ──▶ settings, listener ──▶ opened ──▶ the channel ends ──▶ pause ──▶ ask again …
 //
-//   The sidecar keeps the folder's lock and the listener through all processes. So the next one is the same replica, and
+//   The sidecar keeps the directory's lock and the listener through all processes. So the next one is the same replica, and
 //   clients that connect in between wait for it. It is started only after the channel's end, when the last one can write
 //   no more.
 //
 //   A launcher of release 0.1.0 knows no such process, and closes the channel without a receipt. Under it the same code
-//   runs on threads of the sidecar, until the program is started anew.
+//   runs on threads of the sidecar, until the program is started again.
 
 import Glibc
 import NIOCore
@@ -20,7 +20,7 @@ import Transport
 import Workloads
 
 /// All calls come on the event loop.
-final class StateService: SocketUser, TurnUser {
+final class StateService: SocketHandler, TurnHandler {
     enum Event {
         case report(StateProcessReport)
         /// Whether the state takes messages of other replicas.
@@ -37,7 +37,7 @@ final class StateService: SocketUser, TurnUser {
     private(set) var confinementFailures = 0
     private(set) var settings: StateSettings?
 
-    private let folder: StateFolder
+    private let directory: StateDirectory
     private let sockets: SocketEvents
     private let tellLauncher: (SidecarMessage, [Int32]) -> Void
     private let handler: (Event) -> Void
@@ -63,12 +63,14 @@ final class StateService: SocketUser, TurnUser {
     private static let settled = TimeAmount.seconds(5)
 
     init(
-        folder: StateFolder, sockets: SocketEvents, tellLauncher: @escaping (SidecarMessage, [Int32]) -> Void,
+        directory: StateDirectory, sockets: SocketEvents,
+        tellLauncher: @escaping (SidecarMessage, [Int32]) -> Void,
         handler: @escaping (Event) -> Void
     ) {
-        (self.folder, self.sockets, self.tellLauncher, self.handler) = (
-            folder, sockets, tellLauncher, handler
-        )
+        self.directory = directory
+        self.sockets = sockets
+        self.tellLauncher = tellLauncher
+        self.handler = handler
     }
 
     // MARK: The process
@@ -83,25 +85,26 @@ final class StateService: SocketUser, TurnUser {
         guard sockets.watchAll(SocketEvents.input, of: ends.0, for: self) else {
             return ended("\(SystemError("epoll_ctl"))")
         }
-        (self.channel, startedAt) = (channel, .now())
+        self.channel = channel
+        startedAt = .now()
         if isInSidecar {
             startThreads(StateReporter(theirs))
         } else {
-            tellLauncher(.startState, [theirs.descriptor, STDERR_FILENO] + folder.descriptors)
+            tellLauncher(.startState, [theirs.descriptor, STDERR_FILENO] + directory.descriptors)
             withExtendedLifetime(theirs) {}
         }
         introduce()
     }
 
     private func startThreads(_ reporter: StateReporter) {
-        let folder = folder.descriptors
+        let directory = directory.descriptors
         let text =
             "the state runs inside the sidecar until its program is restarted: mesh-launch is too old"
         handler(.report(.log(.warning, text)))
         let descriptors = Sidecar.raiseDescriptorLimit()
         do throws(SystemError) {
             try startThread(named: "mesh-state-pulse") {
-                StateProcess.serve(reporter, folder: folder, descriptors: descriptors, failures: []) {
+                StateProcess.serve(reporter, directory: directory, descriptors: descriptors, failures: []) {
                     shutdown(reporter.channel.descriptor, Int32(SHUT_WR))
                 }
             }
@@ -144,9 +147,8 @@ final class StateService: SocketUser, TurnUser {
             guard version == StateProcessReport.version else {
                 return handler(.lost("the installed mesh-sidecar is of another release than this one"))
             }
-            (processID, confinementFailures) = (
-                pid_t(clamping: process), isInSidecar ? 1 : Int(min(failures, 64))
-            )
+            processID = pid_t(clamping: process)
+            confinementFailures = isInSidecar ? 1 : Int(min(failures, 64))
             flush()
         case .failed(let why): failure = why
         case .role(let role): questions.popFirst()?(role)
@@ -163,7 +165,10 @@ final class StateService: SocketUser, TurnUser {
         guard let channel else { return }
         sockets.unwatch(channel.descriptor)
         let why = failure
-        (self.channel, processID, failure, wantsRoom) = (nil, nil, nil, false)
+        self.channel = nil
+        processID = nil
+        failure = nil
+        wantsRoom = false
         listens(false)
         while let answer = questions.popFirst() { answer("waiting") }
         guard !isInSidecar else { return handler(.lost(why ?? "its threads have ended")) }
@@ -178,7 +183,8 @@ final class StateService: SocketUser, TurnUser {
     private func ended(_ why: String?) {
         if .now() - startedAt >= StateService.settled { pause = StateService.pauseMinimum }
         sockets.later(pause) { [self] in start() }
-        (pause, startedAt) = (min(pause * 2, StateService.pauseMaximum), .now())
+        pause = min(pause * 2, StateService.pauseMaximum)
+        startedAt = .now()
         restarts += 1
         handler(.ended(why))
     }
@@ -260,12 +266,12 @@ final class StateService: SocketUser, TurnUser {
 
     /// Waits until the state has written everything and has ended. False: the time has passed first.
     ///
-    /// Acknowledged writes may wait behind a large change, so the span begins anew for as long as the state computes.
-    func close(atMost span: MonotonicTime.Span) -> Bool {
+    /// Acknowledged writes may wait behind a large change, so the span begins again for as long as the state computes.
+    func close(atMost duration: MonotonicTime.Duration) -> Bool {
         guard let channel, settings != nil, processID != nil else { return true }
         channel.add(StateRequest.close.frame)
-        var deadline = MonotonicTime.current() + span
-        let latest = deadline + Limits.stateClosingSpan
+        var deadline = MonotonicTime.current() + duration
+        let latest = deadline + Limits.stateClosingDuration
         while true {
             let now = MonotonicTime.current()
             guard now < deadline else { return false }
@@ -275,7 +281,7 @@ final class StateService: SocketUser, TurnUser {
             while let frame = try? channel.next() {
                 switch try? StateProcessReport(frame) {
                 case .log(let level, let text): handler(.report(.log(level, text)))
-                case .working: deadline = min(latest, MonotonicTime.current() + span + .seconds(1))
+                case .working: deadline = min(latest, MonotonicTime.current() + duration + .seconds(1))
                 default: break
                 }
             }

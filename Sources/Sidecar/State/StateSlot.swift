@@ -5,21 +5,21 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// One replica's place on this host: a folder under the workload's, locked for as long as this process
+/// One replica's place on this host: a directory under the workload's, locked for as long as this process
 /// lives. Each further replica of the workload takes the next.
 ///
-/// `@unchecked Sendable`: the folder goes from one thread to the next with the slot.
+/// `@unchecked Sendable`: the directory goes from one thread to the next with the slot.
 struct StateSlot: @unchecked Sendable {
     let number: UInt32
-    let folder: StateFolder
-    /// 16 random bytes, made with the folder: what the replica is called among the others.
+    let directory: StateDirectory
+    /// 16 random bytes, made with the directory: what the replica is called among the others.
     let name: [UInt8]
 
     /// The first that no other process holds.
     static func take(in parent: String) throws(SystemError) -> StateSlot {
         for number in 0..<UInt32(Limits.stateSlotsMaximum) {
-            let folder: StateFolder
-            do { folder = try StateFolder(path: "\(parent)/slot-\(number)") } catch {
+            let directory: StateDirectory
+            do { directory = try StateDirectory(path: "\(parent)/slot-\(number)") } catch {
                 if error.isInUse { continue }
                 let isClosed = [EACCES, EPERM].contains(error.code)
                 let fix =
@@ -27,7 +27,7 @@ struct StateSlot: @unchecked Sendable {
                 throw SystemError("the state can't be saved\(fix): \(error.stage)", code: error.code)
             }
             do {
-                return StateSlot(number: number, folder: folder, name: try folder.replicaName())
+                return StateSlot(number: number, directory: directory, name: try directory.replicaName())
             } catch {
                 throw SystemError("no name for the replica: \(error.detail)", code: EIO)
             }

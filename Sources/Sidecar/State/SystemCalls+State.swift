@@ -1,4 +1,4 @@
-// The system calls of the state's process. It opens no socket, and its only folder is its root.
+// The system calls of the state's process. It opens no socket, and its only directory is its root.
 
 import CLinuxShims
 import Glibc

@@ -41,11 +41,11 @@ final class SpanExporter {
     }
 
     /// Sends what waits, and calls back once that is answered, or the time is over.
-    func drain(atMost patience: TimeAmount, _ completion: @escaping () -> Void) {
+    func drain(atMost timeout: TimeAmount, _ completion: @escaping () -> Void) {
         guard !queue.isEmpty else { return completion() }
         drained = completion
         let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: patience) { bound.value.concludeDrain() }
+        loop.scheduleTask(in: timeout) { bound.value.concludeDrain() }
         if !queue.isSending { sendNext() }
     }
 
@@ -78,7 +78,7 @@ final class SpanExporter {
             HTTPPost(
                 address: address, authority: endpoint.authority, path: endpoint.path,
                 contentType: "application/x-protobuf", body: FlowSpans.request(records, from: source)
-            ).send(on: loop, patience: Limits.spanTimeout) { [self] answer in
+            ).send(on: loop, timeout: Limits.spanTimeout) { [self] answer in
                 guard let answer else { return replied(.later, why: "it doesn't answer") }
                 replied(
                     SpanQueue.reply(status: answer.status), why: "it answered \(answer.status)",

@@ -24,7 +24,7 @@ package struct CanaryPair: Sendable {
 
     /// Bytes of randomness that `init` needs.
     package static let seedByteCount = 9 * 32
-    private static let lifetime = MonotonicTime.Span.seconds(600)
+    private static let lifetime = MonotonicTime.Duration.seconds(600)
 
     /// - Parameter seed: `seedByteCount` random bytes; another number is a programmer's error.
     package init(seed: [UInt8], at now: WallTime) throws(CertificateError) {

@@ -123,8 +123,8 @@ package struct CutDrill: Sendable {
         }
     }
 
-    private static let flowing = MonotonicTime.Span.milliseconds(5)
-    private static let quiet = MonotonicTime.Span.milliseconds(10)
+    private static let flowing = MonotonicTime.Duration.milliseconds(5)
+    private static let quiet = MonotonicTime.Duration.milliseconds(10)
 
     private mutating func enter(_ phase: Phase, at now: MonotonicTime) {
         self.phase = phase
@@ -176,5 +176,5 @@ extension Limits {
     /// Canary flows at once.
     package static let drillFlowsMaximum = 8
     /// How long one step of a drill may take.
-    package static let drillTimeout = MonotonicTime.Span.seconds(5)
+    package static let drillTimeout = MonotonicTime.Duration.seconds(5)
 }

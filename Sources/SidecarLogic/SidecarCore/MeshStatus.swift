@@ -23,9 +23,9 @@ package struct MeshStatus {
         /// By the certificate of its issuer.
         package var host: String?
         package var zone: Zone?
-        package var nearness: Nearness
+        package var locality: Locality
         /// To accept and to answer; nil before the first answer.
-        package var latency: MonotonicTime.Span?
+        package var latency: MonotonicTime.Duration?
         package var open: Int
         package var taken: UInt64
         /// Flows that spoke against it, and how often it was left out.

@@ -17,7 +17,7 @@ package struct PeerView: Sendable {
         package let link: LinkID
         /// Whether this side dialled it.
         package let isInitiator: Bool
-        package let age: MonotonicTime.Span
+        package let age: MonotonicTime.Duration
         package let certificate: Certificate
         package let flowCount: Int
         /// The peer has stated the policy head that this side holds.

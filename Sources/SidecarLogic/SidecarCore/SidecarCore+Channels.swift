@@ -5,7 +5,7 @@
 //   Who subscribes announces itself on its namespace's topic for channels. Who publishes subscribes to the topics of
 //   the namespaces that `publishes` names, and has a session with each instance that may have a channel in common with
 //   it: one that is there already, or one that it dials. On the session lies one flow for all channels, under a permit
-//   that both ends decide (Authorizer+Channels) and decide anew as they do any other; so it is recorded, counted
+//   that both ends decide (Authorizer+Channels) and decide again as they do any other; so it is recorded, counted
 //   and cut like one.
 //
 //   A subscriber that refuses is asked again when anything has changed that decisions rest on, here or in what it
@@ -365,7 +365,7 @@ extension SidecarCore {
     }
 
     /// How far those are known who may hear what the program publishes first.
-    package var audience: Acquaintance {
+    package var audience: CalleeDiscovery {
         if configuration.publishes.isEmpty { return .complete }
         if channels.listeners.isEmpty { return .unannounced }
         let isMeeting = channels.listeners.values.contains { listener in
@@ -391,5 +391,5 @@ extension Limits {
     package static let channelListenersMaximum = 256
     package static let publishersMaximum = 256
     /// A subscriber that refuses, where nothing is known to have changed.
-    package static let refusedListenerDelay = MonotonicTime.Span.seconds(10)
+    package static let refusedListenerDelay = MonotonicTime.Duration.seconds(10)
 }

@@ -17,7 +17,7 @@ import Workloads
 
 extension SidecarCore {
     struct Detours {
-        var places: [Endpoint] = []
+        var endpoints: [Endpoint] = []
         /// Others connect to this host, though it may name relays.
         var isOpen = false
     }
@@ -28,7 +28,7 @@ extension SidecarCore {
     func relays(of provider: Provider, turn: UInt64) -> [Endpoint] {
         let named = provider.announcement.relays
         guard provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID else { return named }
-        let others = detours.places.filter { !provider.announcement.endpoints.contains($0) }
+        let others = detours.endpoints.filter { !provider.announcement.endpoints.contains($0) }
         let count = min(Limits.detoursTried, others.count)
         return named
             + (0..<count).map { others[(Int(turn % UInt64(others.count)) * count + $0) % others.count] }
@@ -42,8 +42,8 @@ extension SidecarCore {
             links[id]?.stateAwaited = now.monotonic
             return
         }
-        let patience = Limits.replicaSilence * (1 << min(replica.dialsBeside, 4))
-        guard now.monotonic - since >= patience, !isDialled(replica) else { return }
+        let timeout = Limits.replicaSilence * (1 << min(replica.dialsBeside, 4))
+        guard now.monotonic - since >= timeout, !isDialled(replica) else { return }
         links[id]?.stateAwaited = now.monotonic
         replicas[peer]?.dialsBeside &+= 1
         log(.info, "replica \(peer) hasn't answered, and is dialled beside its session")
@@ -87,6 +87,6 @@ extension SidecarCore {
 extension Limits {
     /// Hosts that one dial asks to pass a call on, besides the relays that the callee names.
     static let detoursTried = 4
-    /// What a replica may owe a word before it is dialled anew; doubled each time, until it speaks.
-    static let replicaSilence = MonotonicTime.Span.seconds(2)
+    /// What a replica may owe a word before it is dialled again; doubled each time, until it speaks.
+    static let replicaSilence = MonotonicTime.Duration.seconds(2)
 }

@@ -29,7 +29,7 @@ extension SidecarCore {
     }
 
     /// Subscribes to all topics, again where it has: the node then tells all that is there. So what was passed over is
-    /// judged anew by what is known since.
+    /// judged again by what is known since.
     mutating func hearAnnouncements() {
         guard isNodeConnected else { return }
         for name in callees.keys.sorted() {

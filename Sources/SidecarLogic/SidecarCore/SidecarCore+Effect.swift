@@ -53,7 +53,7 @@ extension SidecarCore {
         case deliverClient(FlowHandle, Endpoint, ServicePort, FlowPermit)
         /// End a flow at once, its workload's socket by a reset. The core has told the peer already.
         case cut(FlowHandle, CloseReason)
-        /// The userland stack may open flows to this endpoint, until the time given or for good.
+        /// The user-space stack may open flows to this endpoint, until the time given or permanently.
         case allowEgress(Endpoint, until: MonotonicTime?)
         /// And no longer; flows that are open to it end, but for those that another permission covers.
         case revokeEgress(Endpoint)

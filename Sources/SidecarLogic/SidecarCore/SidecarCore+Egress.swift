@@ -1,4 +1,4 @@
-// What leaves the mesh, through the userland stack.
+// What leaves the mesh, through the user-space stack.
 
 import Identity
 import Primitives
@@ -8,7 +8,7 @@ import Workloads
 extension SidecarCore {
     // MARK: Names
 
-    /// The workload asks for a name outside. Its IPv6 addresses would be of no use, since the userland stack
+    /// The workload asks for a name outside. Its IPv6 addresses would be of no use, since the user-space stack
     /// speaks IPv4 only; whether the name exists is to be said all the same.
     mutating func askedOutside(_ query: QueryID, _ question: NameQuestion) {
         let host = question.name
@@ -138,7 +138,7 @@ extension SidecarCore {
         for host in old.isPublic ? egress.names : egressNames.hosts { lookUpAgain(host) }
     }
 
-    /// The userland stack let a flow out, or refused it. Both are on record.
+    /// The user-space stack let a flow out, or refused it. Both are on record.
     mutating func egressAttempted(
         _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, _ isAllowed: Bool
     ) {

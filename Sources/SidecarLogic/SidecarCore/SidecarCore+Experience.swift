@@ -6,11 +6,11 @@ import SidecarProtocol
 
 extension SidecarCore {
     private mutating func learn(
-        of place: InstancePort, _ callee: WorkloadName,
-        _ lesson: (inout InstanceExperience, MonotonicTime) -> Void
+        of target: InstancePort, _ callee: WorkloadName,
+        _ lesson: (inout InstanceStatistics, MonotonicTime) -> Void
     ) {
         callees.change(callee) { [now] in
-            lesson(&$0.routes.experiences[place, default: InstanceExperience()], now.monotonic)
+            lesson(&$0.routes.experiences[target, default: InstanceStatistics()], now.monotonic)
         }
     }
 
@@ -19,39 +19,39 @@ extension SidecarCore {
         guard let flow = flows[id], flow.direction == .outbound,
             let instance = links[link]?.session?.certificate.instance
         else { return }
-        let place = InstancePort(instance: instance, port: flow.port)
-        if callees[flow.workload]?.routes.experiences[place] == nil { forgetGone(flow.workload) }
+        let target = InstancePort(instance: instance, port: flow.port)
+        if callees[flow.workload]?.routes.experiences[target] == nil { forgetGone(flow.workload) }
         flows.change(id) {
-            ($0.route.place, $0.route.acceptedAt) = (place, nil)
+            ($0.route.target, $0.route.acceptedAt) = (target, nil)
             ($0.route.isMeasured, $0.route.isReset) = (false, false)
         }
-        learn(of: place, flow.workload) { $0.begin(id, at: $1) }
+        learn(of: target, flow.workload) { $0.begin(id, at: $1) }
     }
 
     private mutating func forgetGone(_ name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
-        callees[name]?.routes.experiences = callee.routes.experiences.filter { place, experience in
-            experience.open > 0 || connected.contains(place.instance)
-                || callee.providers[place.instance] != nil
+        callees[name]?.routes.experiences = callee.routes.experiences.filter { target, experience in
+            experience.open > 0 || connected.contains(target.instance)
+                || callee.providers[target.instance] != nil
         }
     }
 
     /// The flow ends, or goes to another instance.
     mutating func leave(_ id: FlowHandle, _ reason: CloseReason) {
         measure(id)
-        guard let flow = flows[id], let place = flow.route.place else { return }
+        guard let flow = flows[id], let target = flow.route.target else { return }
         if let failure = failure(of: flow, reason) {
             var isOut = false
-            learn(of: place, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
+            learn(of: target, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
             if isOut {
                 log(
                     .warning,
-                    "instance \(place.instance) of \(flow.workload) is left out for a while: it \(failure)")
+                    "instance \(target.instance) of \(flow.workload) is left out for a while: it \(failure)")
             }
         }
-        learn(of: place, flow.workload) { experience, _ in experience.end(id) }
-        flows.change(id) { $0.route.place = nil }
+        learn(of: target, flow.workload) { experience, _ in experience.end(id) }
+        flows.change(id) { $0.route.target = nil }
     }
 
     /// Why the end of a flow speaks against its instance.
@@ -72,7 +72,7 @@ extension SidecarCore {
             return "resets connections"
         }
         // Programs that never answer anybody aren't judged by that.
-        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerSpan, isAnswered(flow) else {
+        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout, isAnswered(flow) else {
             return nil
         }
         return "leaves requests unanswered"
@@ -89,17 +89,17 @@ extension SidecarCore {
         guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
         else { return }
         flows.change(id) { $0.route.isMeasured = true }
-        guard let acceptedAt = flow.route.acceptedAt, let place = flow.route.place else { return }
+        guard let acceptedAt = flow.route.acceptedAt, let target = flow.route.target else { return }
         let measured = permit.firstReceived.map { received in
             let asked =
                 permit.firstSent.map { $0 < received ? max($0, acceptedAt) : acceptedAt } ?? acceptedAt
             return received - min(asked, received)
         }
-        let answer = measured ?? permit.meter?.answerSpan
-        let span = (acceptedAt - flow.since) + (answer ?? .seconds(0))
-        learn(of: place, flow.workload) {
+        let answer = measured ?? permit.meter?.answerTimeout
+        let duration = (acceptedAt - flow.since) + (answer ?? .seconds(0))
+        learn(of: target, flow.workload) {
             $0.succeeded()
-            $0.answered(after: span, at: $1)
+            $0.answered(after: duration, at: $1)
         }
     }
 
@@ -133,5 +133,5 @@ extension SidecarCore {
 
 extension Limits {
     /// A connection that its callee resets sooner, without a byte, speaks against the instance.
-    package static let instanceEarlyEnd = MonotonicTime.Span.seconds(2)
+    package static let instanceEarlyEnd = MonotonicTime.Duration.seconds(2)
 }

@@ -55,7 +55,7 @@ extension SidecarCore {
         join(id, link)
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
         // Of a callee's only instance, too, so that another one that begins is preferred to it at once.
-        timers.set(.answer(id), at: now.monotonic + Limits.answerSpan)
+        timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
         if flow.entrance != nil, configuration.workload == .gateway { open.client = flow.source }
         let isQuiet = isQuiet(link)
@@ -291,7 +291,7 @@ extension SidecarCore {
         }
     }
 
-    /// Decides every live permit anew: still allowed, it is confirmed; otherwise its flow is cut.
+    /// Decides every live permit again: still allowed, it is confirmed; otherwise its flow is cut.
     mutating func redecide() {
         var decisions: [DecisionKey: Decision] = [:]
         var losers: [(FlowHandle, CloseReason)] = []

@@ -39,7 +39,7 @@ extension SidecarCore {
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
         /// Somebody wants to be called back, of the host whose issuer has this key id and that is at these places.
-        case callRequested([UInt8], issuerKeyID: [UInt8], places: [Endpoint])
+        case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(QueryID, NameQuestion)
         /// The operator wants a session with a callee, as if the workload had asked for its name.
         case wanted(WorkloadName)
@@ -53,7 +53,7 @@ extension SidecarCore {
         case pinged(IPAddress)
         /// A connection or datagram that finds no listener, and waits for `releaseDial`.
         case dialHeld(HeldDialID, RefusedDial)
-        /// A session's peer proved itself anew, with a renewed certificate.
+        /// A session's peer proved itself again, with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
         /// The link is gone, or a dial failed; `detail` is for the log.
         case linkClosed(LinkID, CloseReason, detail: String)
@@ -72,7 +72,7 @@ extension SidecarCore {
         case flowEnded(FlowHandle, CloseReason)
         /// What `lookUp` brought.
         case lookedUp(String, NameLookup)
-        /// The userland stack opened, or refused, a flow out of the mesh.
+        /// The user-space stack opened, or refused, a flow out of the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)
         indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason

@@ -7,7 +7,7 @@
 //   caller, serve other ports, be starting, or hang.
 //
 //   Where there are several, a flow is offered: the instance is asked, and gets no byte before it accepts.
-//   One that refuses, is lost, or leaves it unanswered for `answerSpan`, loses the flow to another, and
+//   One that refuses, is lost, or leaves it unanswered for `answerTimeout`, loses the flow to another, and
 //   the workload sees nothing of it. No program ever gets the bytes of a flow that another got too.
 //
 //   Among those that would take it at once +Routes chooses, by shares of versions, nearness, latency and load.
@@ -22,7 +22,7 @@ import Workloads
 
 extension SidecarCore {
     /// How an instance would take a flow, the best first.
-    enum Welcome: Int, Comparable {
+    enum Availability: Int, Comparable {
         case open
         /// Its program has yet to open the port.
         case starting
@@ -30,11 +30,11 @@ extension SidecarCore {
         case down
         case denied
 
-        static func < (left: Welcome, right: Welcome) -> Bool { left.rawValue < right.rawValue }
+        static func < (left: Availability, right: Availability) -> Bool { left.rawValue < right.rawValue }
     }
 
     /// Nil where the instance hasn't said yet, or the two ends have never had one policy.
-    func welcome(_ port: ServicePort, on id: LinkID) -> Welcome? {
+    func welcome(_ port: ServicePort, on id: LinkID) -> Availability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, let verdicts = link.verdicts
         else { return nil }
         guard let stated = verdicts.ports.first(where: { $0.port == port }),
@@ -49,8 +49,8 @@ extension SidecarCore {
         }
     }
 
-    private func bestInstance(for flow: Flow) -> (link: LinkID, welcome: Welcome)? {
-        var best: (link: LinkID, welcome: Welcome)?
+    private func bestInstance(for flow: Flow) -> (link: LinkID, welcome: Availability)? {
+        var best: (link: LinkID, welcome: Availability)?
         for id in callees[flow.workload]?.sessions ?? []
         where !flow.refusals.contains(id) && has(flow.route.version, id) {
             guard let welcome = welcome(flow.port, on: id) else { continue }
@@ -89,9 +89,9 @@ extension SidecarCore {
     }
 
     /// How far the callees are known whose ports only they can say.
-    package enum Acquaintance: Comparable { case complete, unannounced, meeting }
+    package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
 
-    package var acquaintance: Acquaintance {
+    package var acquaintance: CalleeDiscovery {
         let unknown = callees.values.filter { $0.interest == .anyPort && !$0.isSettled }
         if unknown.isEmpty { return .complete }
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
@@ -211,7 +211,7 @@ extension SidecarCore {
         if let best = bestInstance(for: elsewhere), best.welcome <= welcome(flow.port, on: link) ?? .denied {
             return move(id, .unreachable, tellPeer: true)
         }
-        timers.set(.answer(id), at: now.monotonic + Limits.answerSpan)
+        timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
     }
 
     mutating func offerFailed(_ id: FlowHandle, _ link: LinkID, _ reason: CloseReason) {

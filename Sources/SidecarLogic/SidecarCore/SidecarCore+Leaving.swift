@@ -27,7 +27,7 @@ extension SidecarCore {
     /// Whether a connection came so recently that the program may not have accepted or answered it yet.
     package func hasYoungFlow(at now: MonotonicTime) -> Bool {
         flows.values.contains {
-            SidecarCore.isCallerConnection($0) && now - $0.since < Limits.youngFlowSpan
+            SidecarCore.isCallerConnection($0) && now - $0.since < Limits.youngFlowDuration
         }
     }
 
@@ -59,7 +59,7 @@ extension SidecarCore {
     }
 
     /// Whether a flow to an awaited port waits on, given the best welcome that it has.
-    func awaitsSuccessor(_ flow: Flow, _ welcome: Welcome?) -> Bool {
+    func awaitsSuccessor(_ flow: Flow, _ welcome: Availability?) -> Bool {
         switch welcome {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
@@ -77,5 +77,5 @@ extension SidecarCore {
 
 extension Limits {
     /// Within that time it also waits for connections that are younger than this.
-    static let youngFlowSpan = MonotonicTime.Span.milliseconds(500)
+    static let youngFlowDuration = MonotonicTime.Duration.milliseconds(500)
 }

@@ -22,7 +22,7 @@ extension SidecarCore {
         var link = Link(phase: .established, establishedAt: now.monotonic)
         link.path = path
         link.hearing.heardAt = now.monotonic
-        link.ways.own = places.addresses
+        link.ways.own = endpoints.addresses
         if let (name, instance) = dialled ?? awaitedInstance(of: id) {
             link.obstacle = obstacle(to: instance, of: name, path)
             endAttempts(besides: id, to: instance, of: name)
@@ -100,11 +100,11 @@ extension SidecarCore {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
         let said = links[old]?.verdicts
         if links[new]?.verdicts == nil { links[new]?.verdicts = said }
-        if let place = callee.sessions.firstIndex(of: old) {
+        if let index = callee.sessions.firstIndex(of: old) {
             if callee.sessions.contains(new) {
-                callees[name]?.sessions.remove(at: place)
+                callees[name]?.sessions.remove(at: index)
             } else {
-                callees[name]?.sessions[place] = new
+                callees[name]?.sessions[index] = new
             }
         }
         use(new, for: name)

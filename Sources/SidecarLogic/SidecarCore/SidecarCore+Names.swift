@@ -100,10 +100,10 @@ extension SidecarCore {
         return .addresses(Array(found[first...] + found[..<first]))
     }
 
-    private func services(called name: String) -> [ServicePlace] {
+    private func services(called name: String) -> [ServiceTarget] {
         configuration.names.compactMap { known in
             guard known.name == name, case .service(let host, let port) = known.target else { return nil }
-            return ServicePlace(host: host, port: port)
+            return ServiceTarget(host: host, port: port)
         }
     }
 
@@ -129,8 +129,8 @@ extension SidecarCore {
             return effects.append(.answer(query, .serverFailure))
         }
         // A resolver that gives up sooner asks again: then the callee's time has run since the first question.
-        let isAnew = callee.askedAt.map { now.monotonic - $0 >= Limits.queryPause } ?? true
-        let since = isAnew ? now.monotonic : callee.askedAt ?? now.monotonic
+        let isFresh = callee.askedAt.map { now.monotonic - $0 >= Limits.queryPause } ?? true
+        let since = isFresh ? now.monotonic : callee.askedAt ?? now.monotonic
         callees[name]?.askedAt = since
         callees[name]?.queries.append(query)
         queries[query] = held

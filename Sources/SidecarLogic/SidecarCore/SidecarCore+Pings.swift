@@ -1,4 +1,4 @@
-// Echo requests of the workload. The kernel or the userland stack answers for every address of the mesh, so a request is
+// Echo requests of the workload. The kernel or the user-space stack answers for every address of the mesh, so a request is
 // let through only where its callee runs and accepts this workload.
 
 import Identity

@@ -4,7 +4,7 @@
 //
 //   Policies come by themselves at start (what was persisted), from the node, and from the peer of any
 //   session that states a newer head. A new one is in force from the input that completes it: the decision
-//   epoch rises, every live permit is decided anew, sessions with revoked certificates are closed, and then
+//   epoch rises, every live permit is decided again, sessions with revoked certificates are closed, and then
 //   the new head goes to every peer and the node, who ask for the policy if they lack it.
 //
 //   One of many rules takes long to read and to index. The shell does that on a thread of its own
@@ -104,7 +104,7 @@ extension SidecarCore {
         } else if !isFirst, let known, exchange?.store.wants(head) == true {
             adoptStanding(credential, floor: known)
             isPolicyFloorProlonged = false
-            timers.set(.policyFloor, at: now.monotonic + Limits.policyArrivalSpan)
+            timers.set(.policyFloor, at: now.monotonic + Limits.policyArrivalDuration)
         } else {
             adoptStanding(credential, floor: head)
         }
@@ -120,7 +120,7 @@ extension SidecarCore {
         guard let credential else { return }
         if exchange?.isReading == true, !isPolicyFloorProlonged {
             isPolicyFloorProlonged = true
-            return timers.set(.policyFloor, at: now.monotonic + Limits.policyReadingSpan)
+            return timers.set(.policyFloor, at: now.monotonic + Limits.policyReadingDuration)
         }
         adoptStanding(credential, floor: credential.policyHead)
         if authorizer.isBehind {
@@ -181,9 +181,9 @@ extension SidecarCore {
     }
 
     private mutating func adopt(_ policy: SignedPolicy) {
-        let asksAnew = authorizer.policy?.asksForBeacons != true && !policy.document.freshnessKeys.isEmpty
-        // News to the own certificate: flows live that never needed a beacon. At start, none does.
-        if asksAnew, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
+        let asksAgain = authorizer.policy?.asksForBeacons != true && !policy.document.freshnessKeys.isEmpty
+        // A change of the own certificate: flows live that never needed a beacon. At start, none does.
+        if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.beginFreshness(at: now.monotonic)
         }
         var inForce = PolicyInForce(compiled(policy), at: now)
@@ -220,7 +220,7 @@ extension SidecarCore {
         adoptSplits()
         redecide()
         closeRevoked()
-        agreeAnew()
+        agreeAgain()
         armPolicyChange()
         sendAllVerdicts()
         for id in links.keys.sorted() { stateHead(on: id) }
@@ -230,7 +230,7 @@ extension SidecarCore {
 
     mutating func tellNodeHeads() {
         guard isNodeConnected else { return }
-        for message in exchange?.greeting ?? [] { effects.append(.tellNode(message)) }
+        for message in exchange?.openingMessages ?? [] { effects.append(.tellNode(message)) }
         if let head = credential?.policyHead, exchange?.store.wants(head) == true {
             policyOffered(head, by: .node)
         }
@@ -257,7 +257,7 @@ extension SidecarCore {
     // MARK: Agreement
 
     /// Peers that have stated the head which is now one's own were ahead, and agree from that time on.
-    private mutating func agreeAnew() {
+    private mutating func agreeAgain() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
             agree(on: head, statedAt: peer.statedAt, on: id)
@@ -305,7 +305,7 @@ extension SidecarCore {
 
 extension Limits {
     /// What a renewed certificate's newer policy may take to arrive before everything is closed.
-    package static let policyArrivalSpan = MonotonicTime.Span.seconds(2)
+    package static let policyArrivalDuration = MonotonicTime.Duration.seconds(2)
     /// What it may take longer, once, where it has come and is being read.
-    package static let policyReadingSpan = MonotonicTime.Span.seconds(5)
+    package static let policyReadingDuration = MonotonicTime.Duration.seconds(5)
 }

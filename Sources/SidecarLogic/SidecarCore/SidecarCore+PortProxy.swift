@@ -6,8 +6,8 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Hands the door new rules where anything has changed that they rest on.
-    mutating func adaptDoor() {
+    /// Hands the port proxy new rules where anything has changed that they rest on.
+    mutating func adaptPortProxy() {
         let rules = PortProxyRules(
             entries: configuration.publish.enumerated().map { index, publication in
                 PortProxyRules.Entry(

@@ -89,7 +89,7 @@ extension SidecarCore {
         return listeners.filter { listener in
             guard listener.mayBeClient, let since = clientPortsSince[listener.port] else { return true }
             return isAsked || found.contains(listener.port)
-                || !listener.isConnected && now.monotonic - since >= Limits.lastingSocketSpan
+                || !listener.isConnected && now.monotonic - since >= Limits.lastingSocketDuration
         }
     }
 
@@ -129,10 +129,10 @@ extension SidecarCore {
 
 extension Limits {
     /// A UDP socket that is open for so long waits for more than one answer.
-    static let lastingSocketSpan = MonotonicTime.Span.milliseconds(500)
+    static let lastingSocketDuration = MonotonicTime.Duration.milliseconds(500)
     /// How often the program's listening sockets are looked at: while a caller wants a port that isn't there, and else.
-    static let portsLookQuick = MonotonicTime.Span.milliseconds(50)
-    static let portsLook = MonotonicTime.Span.seconds(1)
+    static let portsLookQuick = MonotonicTime.Duration.milliseconds(50)
+    static let portsLook = MonotonicTime.Duration.seconds(1)
     /// In which most programs open all of their ports.
-    static let portsYouth = MonotonicTime.Span.seconds(10)
+    static let portsYouth = MonotonicTime.Duration.seconds(10)
 }

@@ -56,7 +56,7 @@ extension SidecarCore {
         callees[name]?.held = HeldDials(
             asked: callee.held.next, awaited: Set(callee.sessions), question: lastQuestion)
         for link in callee.sessions { ask(link, callee.interest, lastQuestion) }
-        timers.set(.question(name), at: now.monotonic + Limits.questionSpan)
+        timers.set(.question(name), at: now.monotonic + Limits.questionDuration)
         if callee.sessions.isEmpty { questionDue(name) }
     }
 
@@ -85,7 +85,7 @@ extension SidecarCore {
         if question == callee.held.question {
             noAnswerComes(from: id, name)
         } else if question == nil, links[id]?.answersQuestions == false {
-            let due = now.monotonic + Limits.secondAnswerSpan
+            let due = now.monotonic + Limits.secondAnswerDuration
             timers.set(.question(name), at: min(timers[.question(name)] ?? due, due))
         }
     }
@@ -137,7 +137,7 @@ extension Limits {
     /// Connections that wait for one callee's word on its ports.
     package static let heldDialsMaximum = 1_024
     /// How long they wait for a callee that says nothing: as long as a program may take to open its first port.
-    static let questionSpan = startTimeout
+    static let questionDuration = startTimeout
     /// What an earlier release is given to look, after it has said what it knew.
-    static let secondAnswerSpan = MonotonicTime.Span.milliseconds(20)
+    static let secondAnswerDuration = MonotonicTime.Duration.milliseconds(20)
 }

@@ -20,7 +20,7 @@ import Workloads
 
 extension SidecarCore {
     /// Where this sidecar is reached.
-    struct Places {
+    struct OwnEndpoints {
         var all: [Endpoint] = []
         /// Those of them that are relays'.
         var relays: Set<Endpoint> = []
@@ -33,7 +33,7 @@ extension SidecarCore {
 
     /// Whether an instance may be asked to connect to this one: on one host nobody has to be.
     func mayAsk(_ provider: Provider) -> Bool {
-        isNodeConnected && (places.relays.isEmpty || detours.isOpen) && !places.callable.isEmpty
+        isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen) && !endpoints.callable.isEmpty
             && provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID
     }
 
@@ -60,7 +60,7 @@ extension SidecarCore {
         lastLink += 1
         let id = LinkID(number: lastLink)
         links[id] = Link(phase: .awaitingCall(name, instance), establishedAt: now.monotonic)
-        timers.set(.awaitedCall(id), at: now.monotonic + Limits.callBackSpan)
+        timers.set(.awaitedCall(id), at: now.monotonic + Limits.callBackDuration)
         let announcement = provider.announcement
         effects.append(
             .askForCall(
@@ -81,7 +81,7 @@ extension SidecarCore {
             let provider = callees[name]?.providers[instance]
         else { return nil }
         let request = CallRequest(
-            number: number, callee: instance, endpoints: places.callable, time: now.wall)
+            number: number, callee: instance, endpoints: endpoints.callable, time: now.wall)
         let sealed = try? request.sealed(
             to: provider.announcement.staticKey, by: credential, ephemeral: ephemeral)
         return sealed.map {
@@ -125,9 +125,11 @@ extension SidecarCore {
     /// Why a session goes by a detour: what became of the direct way.
     func obstacle(to instance: InstanceID, of name: WorkloadName, _ path: LinkPath) -> String? {
         guard path != .direct, let callee = callees[name] else { return nil }
-        let places = callee.providers[instance]?.announcement.ownEndpoints.filter { !$0.address.isLoopback }
-        let direct = callee.problem ?? places?.first.map { "\($0) doesn't answer" }
-        guard path == .relayed, !self.places.relays.isEmpty, !detours.isOpen else { return direct }
+        let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
+            !$0.address.isLoopback
+        }
+        let direct = callee.problem ?? endpoints?.first.map { "\($0) doesn't answer" }
+        guard path == .relayed, !self.endpoints.relays.isEmpty, !detours.isOpen else { return direct }
         return (direct.map { $0 + ", and " } ?? "") + "nobody can connect to this host"
     }
 
@@ -173,8 +175,8 @@ extension SidecarCore {
 
     /// - Parameters:
     ///   - issuerKeyID: by which the node knows the caller's host.
-    ///   - places: where that host says that it is.
-    mutating func callRequested(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ places: [Endpoint]) {
+    ///   - endpoints: where that host says that it is.
+    mutating func callRequested(_ sealed: [UInt8], _ issuerKeyID: [UInt8], _ endpoints: [Endpoint]) {
         guard let credential, !isStopping else { return }
         do throws(CallRefusal) {
             guard callAllowance.take(at: now.monotonic) else { throw .tooOften }
@@ -191,7 +193,7 @@ extension SidecarCore {
             guard caller.certificate.issuerKeyID == issuerKeyID else {
                 throw .untrusted("it is of another host than this one's node says")
             }
-            for endpoint in request.endpoints { try judge(endpoint, places) }
+            for endpoint in request.endpoints { try judge(endpoint, endpoints) }
             effects.append(.callBack(request.number, request.endpoints))
         } catch {
             refusedCalls &+= 1
@@ -211,12 +213,12 @@ extension SidecarCore {
         guard isAccepted else { throw .notAccepted(name) }
     }
 
-    private func judge(_ endpoint: Endpoint, _ places: [Endpoint]) throws(CallRefusal) {
-        let own = self.places.all.filter { !self.places.relays.contains($0) }
+    private func judge(_ endpoint: Endpoint, _ endpoints: [Endpoint]) throws(CallRefusal) {
+        let own = self.endpoints.all.filter { !self.endpoints.relays.contains($0) }
         guard endpoint.address.isOfOthers, !own.contains(where: { $0.address == endpoint.address }) else {
             throw .near(endpoint)
         }
-        guard places.contains(where: { $0.address == endpoint.address }) else { throw .foreign(endpoint) }
+        guard endpoints.contains(where: { $0.address == endpoint.address }) else { throw .foreign(endpoint) }
     }
 }
 
@@ -234,11 +236,11 @@ extension IPAddress {
 
 extension Limits {
     /// A dial that has led to nothing for so long: the callee is asked to connect. Doubled twice each time.
-    static let callTimeout = MonotonicTime.Span.milliseconds(250)
-    static let callPauseMaximum = MonotonicTime.Span.seconds(60)
+    static let callTimeout = MonotonicTime.Duration.milliseconds(250)
+    static let callPauseMaximum = MonotonicTime.Duration.seconds(60)
     /// What a call back is given before a relay is tried; without one relays have their turn after `callTimeout`.
-    static let relayTimeout = MonotonicTime.Span.milliseconds(1_000)
+    static let relayTimeout = MonotonicTime.Duration.milliseconds(1_000)
     /// How often a direct way is looked for, where there is a relayed one: doubled each time.
-    static let betterWayPause = MonotonicTime.Span.seconds(5)
-    static let betterWayPauseMaximum = MonotonicTime.Span.seconds(300)
+    static let betterWayPause = MonotonicTime.Duration.seconds(5)
+    static let betterWayPauseMaximum = MonotonicTime.Duration.seconds(300)
 }

@@ -60,8 +60,10 @@ extension SidecarCore {
             tried: "\(dial.destination)", port: ServicePort(dial.destination.port, .udp), rule: rule,
             workload: nil,
             source: dial.source, destination: dial.destination)
-        if effects.count > count, case .record(let record)? = effects.last, let complaint = record.complaint {
-            log(.warning, "\(complaint)")
+        if effects.count > count, case .record(let record)? = effects.last,
+            let failure = record.refusalMessage
+        {
+            log(.warning, "\(failure)")
         }
     }
 

@@ -11,7 +11,7 @@
 //   what is left, and the last one is so short that it is exact.
 //
 //   A credential brings the domain's newest trust bundle along. Where that is another than before, every
-//   peer is verified anew: a root that was taken out of it takes its sessions with it.
+//   peer is verified again: a root that was taken out of it takes its sessions with it.
 
 import Identity
 import Primitives
@@ -29,15 +29,17 @@ extension SidecarCore {
         if let peer = links[id]?.peer { timers.set(.peerExpiry(id), at: approach(peer.notAfter)) }
     }
 
-    private func monotonic(_ wall: WallTime) -> MonotonicTime { now.monotonic + now.wall.span(until: wall) }
+    private func monotonic(_ wall: WallTime) -> MonotonicTime {
+        now.monotonic + now.wall.duration(until: wall)
+    }
 
     private func approach(_ wall: WallTime) -> MonotonicTime {
-        let left = now.wall.span(until: wall)
-        return now.monotonic + (left > SidecarCore.exactSpan ? left / 16 * 15 : left)
+        let left = now.wall.duration(until: wall)
+        return now.monotonic + (left > SidecarCore.exactDuration ? left / 16 * 15 : left)
     }
 
     /// A clock that is slewed gains or loses less than 0.1 ms in it.
-    private static let exactSpan = MonotonicTime.Span.milliseconds(100)
+    private static let exactDuration = MonotonicTime.Duration.milliseconds(100)
 
     // MARK: Renewal
 
@@ -101,7 +103,7 @@ extension SidecarCore {
     /// More than a clock is slewed by between two inputs.
     static let stepMilliseconds: Int64 = 1000
 
-    /// The wall clock jumped: every deadline that comes from it is set anew, and every permit decided.
+    /// The wall clock jumped: every deadline that comes from it is set again, and every permit decided.
     mutating func clockStepped() {
         log(.notice, "the clock stepped; certificates and permits are checked again")
         armOwnTimers()

@@ -7,7 +7,7 @@
 //   other: the one with the lower instance id dials, the other only if nothing comes of that.
 //
 //   State passes under a permit, as a flow's bytes do: it needs both certificates, both rights, equal
-//   policy heads and a lease, and is decided anew with everything else. While two sessions lead to one
+//   policy heads and a lease, and is decided again with everything else. While two sessions lead to one
 //   replica (simultaneous dials), either may carry a message, and the older gives way in its time.
 //
 //   A session with a permit is enough for a replica to be spoken to: whether its announcement has come, and has found
@@ -57,7 +57,7 @@ extension SidecarCore {
             provider.certificate.contents.replica?.group == credential?.certificate.contents.replica?.group
         else { return }
         let known = replicas[id]?.provider.announcement
-        // What is told again isn't news, nor does it live longer for that.
+        // What is told again isn't an update, nor does it live longer for that.
         if let known, known == provider.announcement || known.supersedes(provider.announcement) { return }
         if known == nil { makeRoomForReplica() }
         replicas[id, default: Replica(provider: provider)].provider = provider
@@ -144,10 +144,10 @@ extension SidecarCore {
         replica.awaySince = awaySince
         replicas[peer] = replica
         // Who comes back after a moment is found at once, and who has been away for long after a part of that.
-        let patience = min((now.monotonic - awaySince) / 16, Limits.replicaRedialDelayMaximum)
+        let timeout = min((now.monotonic - awaySince) / 16, Limits.replicaRedialDelayMaximum)
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
-            max(patience, Limits.replicaRedialDelay))
+            max(timeout, Limits.replicaRedialDelay))
         timers.set(.redialReplica(peer), at: now.monotonic + delay)
     }
 
@@ -172,7 +172,7 @@ extension SidecarCore {
         links.keys.filter { replica(at: $0) == peer }.sorted()
     }
 
-    /// Decides anew which sessions may carry state, and tells the shell what changed.
+    /// Decides again which sessions may carry state, and tells the shell what changed.
     mutating func decideReplicas() {
         decideChannels()
         guard isReplica else { return }
@@ -197,7 +197,7 @@ extension SidecarCore {
         tellReplicas()
     }
 
-    /// Other replicas learn of it by the end of their sessions, and greet the next state on new ones.
+    /// Other replicas learn of it by the end of their sessions, and send a hello to the next state on new ones.
     mutating func stateEnded() {
         hasStateBegun = false
         for id in links.keys.sorted() where replica(at: id) != nil { close(id, .sessionLost) }
@@ -234,7 +234,8 @@ extension SidecarCore {
     ///   - peers: that there are sessions with.
     ///   - known: whose announcements are kept.
     package mutating func limitReplicas(peers: Int, known: Int) {
-        (replicaPeersMaximum, knownReplicasMaximum) = (peers, known)
+        replicaPeersMaximum = peers
+        knownReplicasMaximum = known
     }
 
     private static func ordered(_ peers: some Sequence<InstanceID>) -> [InstanceID] {
@@ -285,9 +286,9 @@ extension Limits {
     /// Announcements of replicas that are kept, those of vanished ones among them.
     package static let knownReplicasMaximum = 4 * registeredHostsMaximum
     /// What the higher of two instances gives the lower for its dial.
-    package static let replicaDialTimeout = MonotonicTime.Span.seconds(1)
+    package static let replicaDialTimeout = MonotonicTime.Duration.seconds(1)
     /// A partition isn't over for replicas before they are dialled. So the pause between dials stays short at first, and
     /// then grows with the time for which the other has been away.
-    package static let replicaRedialDelay = MonotonicTime.Span.milliseconds(250)
-    package static let replicaRedialDelayMaximum = MonotonicTime.Span.seconds(5)
+    package static let replicaRedialDelay = MonotonicTime.Duration.milliseconds(250)
+    package static let replicaRedialDelayMaximum = MonotonicTime.Duration.seconds(5)
 }

@@ -13,7 +13,7 @@ extension SidecarCore {
     /// What a callee's flows are led by.
     struct CalleeRoutes {
         /// By instance and port; of those that are announced or connected.
-        var experiences: [InstancePort: InstanceExperience] = [:]
+        var experiences: [InstancePort: InstanceStatistics] = [:]
         /// Begins with the first flow that has a choice of versions.
         var spread: FlowSpread?
         var versions: [VersionPrefix: VersionAddress] = [:]
@@ -40,7 +40,7 @@ extension SidecarCore {
         /// Which share it falls into; the same wherever it has to go.
         var point: UInt64?
         /// The instance that has it, or is asked.
-        var place: InstancePort?
+        var target: InstancePort?
         var acceptedAt: MonotonicTime?
         var isMeasured = false
         /// The callee's side reset it.
@@ -78,16 +78,16 @@ extension SidecarCore {
         guard let link = links[id], let instance = link.session?.certificate.instance else { return nil }
         let place = InstancePort(instance: instance, port: port)
         return InstanceChoice.Candidate(
-            link: id, nearness: nearness(of: id), version: link.route.version,
-            experience: reviewed(callees[name]?.routes.experiences[place] ?? InstanceExperience()),
+            link: id, locality: locality(of: id), version: link.route.version,
+            experience: reviewed(callees[name]?.routes.experiences[place] ?? InstanceStatistics()),
             others: link.route.told.map { told in
                 Double(told.others)
-                    / (1 + (now.monotonic - told.at).seconds / InstanceExperience.memory.seconds)
+                    / (1 + (now.monotonic - told.at).seconds / InstanceStatistics.memory.seconds)
             } ?? 0)
     }
 
     /// The flow that tries an instance may have had its answer, and go on.
-    private func reviewed(_ experience: InstanceExperience) -> InstanceExperience {
+    private func reviewed(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
         }
@@ -119,13 +119,13 @@ extension SidecarCore {
         return links[id]?.route.version.map(version.covers) ?? false
     }
 
-    func nearness(of id: LinkID) -> Nearness {
-        nearness(issuerKeyID: links[id]?.session?.certificate.issuerKeyID, zone(of: id))
+    func locality(of id: LinkID) -> Locality {
+        locality(issuerKeyID: links[id]?.session?.certificate.issuerKeyID, zone(of: id))
     }
 
-    private func nearness(issuerKeyID: [UInt8]?, _ zone: Zone?) -> Nearness {
+    private func locality(issuerKeyID: [UInt8]?, _ zone: Zone?) -> Locality {
         if issuerKeyID != nil, issuerKeyID == credential?.certificate.issuerKeyID { return .host }
-        return zone != nil && zone == places.zone ? .zone : .elsewhere
+        return zone != nil && zone == endpoints.zone ? .zone : .elsewhere
     }
 
     func zone(of id: LinkID) -> Zone? {
@@ -139,10 +139,10 @@ extension SidecarCore {
     /// Near ones first, and else everybody in an order of his own: the first to answer gets a short caller's only flow.
     func dialPlace(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
-        let nearness = nearness(
+        let locality = locality(
             issuerKeyID: provider?.certificate.issuerKeyID, provider?.announcement.zone)
         let seed = (instance.bytes + self.instance.bytes).reduce(UInt64(0)) { $0 &* 31 &+ UInt64($1) }
         var order = SeededRandom(seed: seed)
-        return UInt64(nearness.rawValue) << 62 | order.next() >> 2
+        return UInt64(locality.rawValue) << 62 | order.next() >> 2
     }
 }

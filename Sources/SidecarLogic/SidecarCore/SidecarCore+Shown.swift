@@ -17,7 +17,7 @@ extension SidecarCore {
             let pause = known.first { $0.isLeftOut(at: now.monotonic) }?.pause
             return .init(
                 instance: instance, link: id, version: session.certificate.workloadVersion,
-                host: session.issuer.hostName, zone: zone(of: id), nearness: nearness(of: id),
+                host: session.issuer.hostName, zone: zone(of: id), locality: locality(of: id),
                 latency: known.compactMap(\.measured).max(), open: known.reduce(0) { $0 + $1.open },
                 taken: known.reduce(0) { $0 &+ $1.taken }, failed: known.reduce(0) { $0 &+ $1.failed },
                 pauses: known.reduce(0) { $0 &+ $1.pauses }, leftOut: pause?.reason)

@@ -5,7 +5,7 @@
 //   TCP says so after minutes, and a lease after 30 s. So whoever begins a flow on a session waits for a word on it, and
 //   asks for one:
 //
-//       a flow begins ──(nothing for `wordSpan`)──▶ CALLS, which every peer answers ──(nothing)──▶ mute: dialled beside it
+//       a flow begins ──(nothing for `wordDuration`)──▶ CALLS, which every peer answers ──(nothing)──▶ mute: dialled beside it
 //
 //   On a session that has been quiet both happen at once, and the flow is only offered: the mute session has none of its
 //   bytes, and so it can go to the next one. What is open on a mute session stays until its lease ends, since the path may
@@ -18,7 +18,7 @@ import Workloads
 
 extension SidecarCore {
     /// What is heard of a peer.
-    struct Hearing {
+    struct Liveness {
         var heardAt = MonotonicTime(nanoseconds: 0)
         /// Since when a word is awaited; nil while none is.
         var awaitedSince: MonotonicTime?
@@ -49,11 +49,11 @@ extension SidecarCore {
     /// Whether nothing has been heard for so long that a flow had better be offered.
     func isQuiet(_ id: LinkID) -> Bool {
         guard let hearing = links[id]?.hearing else { return false }
-        return hearing.isMute || now.monotonic - hearing.heardAt > Limits.quietSpan
+        return hearing.isMute || now.monotonic - hearing.heardAt > Limits.quietDuration
     }
 
     mutating func heard(from id: LinkID) {
-        links.change(id) { [now] in $0.hearing = Hearing(heardAt: now.monotonic) }
+        links.change(id) { [now] in $0.hearing = Liveness(heardAt: now.monotonic) }
     }
 
     /// A flow begins on it.
@@ -61,7 +61,7 @@ extension SidecarCore {
         guard links[id]?.hearing.awaitedSince == nil else { return }
         if isQuiet(id) { return askForWord(of: id) }
         links.change(id) { [now] in $0.hearing.awaitedSince = now.monotonic }
-        timers.set(.word(id), at: now.monotonic + Limits.wordSpan)
+        timers.set(.word(id), at: now.monotonic + Limits.wordDuration)
     }
 
     private mutating func askForWord(of id: LinkID) {
@@ -81,12 +81,13 @@ extension SidecarCore {
         guard !isStopping, let link = links[id], let since = link.hearing.awaitedSince else { return }
         guard link.hearing.isAsked else {
             // The timer may be an earlier flow's.
-            let due = since + Limits.wordSpan
+            let due = since + Limits.wordDuration
             return now.monotonic < due ? timers.set(.word(id), at: due) : askForWord(of: id)
         }
         // The answer may wait behind what is moving. What is sent may only fill the kernel's buffers, though. A peer of an
         // earlier release has more time, since it would end this session for the next one.
-        let (before, after) = (link.hearing.moved, moved(on: link))
+        let before = link.hearing.moved
+        let after = moved(on: link)
         let isFull = after.sent &- before.sent >= Limits.movingBytes
         let delaysMaximum = link.answersQuestions ? 2 : 6
         if after.received != before.received || isFull && link.hearing.delays < delaysMaximum {
@@ -138,7 +139,7 @@ extension SidecarCore {
             }
         }
         // A peer that was only paused answers on both sessions now, in either order.
-        timers.set(.word(old), at: now.monotonic + Limits.wordSpan)
+        timers.set(.word(old), at: now.monotonic + Limits.wordDuration)
         endIfGone(old)
     }
 
@@ -162,7 +163,7 @@ extension SidecarCore {
             !then.isEmpty && !now.isEmpty && then.isDisjoint(with: now)
         }
         return isLeft(link.ways.theirs, provider?.announcement.addresses ?? [])
-            || isLeft(link.ways.own, places.addresses)
+            || isLeft(link.ways.own, endpoints.addresses)
     }
 
     // MARK: Other addresses
@@ -196,7 +197,7 @@ extension SidecarCore {
     }
 }
 
-extension SidecarCore.Places {
+extension SidecarCore.OwnEndpoints {
     /// This host's own.
     var addresses: Set<IPAddress> {
         Set(all.filter { !relays.contains($0) && !$0.address.isLoopback }.map(\.address))
@@ -209,10 +210,10 @@ extension Announcement {
 
 extension Limits {
     /// A session on which nothing was heard for so long is asked before it gets a flow's bytes.
-    static let quietSpan = MonotonicTime.Span.seconds(1)
+    static let quietDuration = MonotonicTime.Duration.seconds(1)
     /// How long a flow's session may say nothing until it is asked to, and how long then.
-    static let wordSpan = MonotonicTime.Span.milliseconds(300)
-    static let wordTimeout = MonotonicTime.Span.milliseconds(700)
+    static let wordDuration = MonotonicTime.Duration.milliseconds(300)
+    static let wordTimeout = MonotonicTime.Duration.milliseconds(700)
     /// What moves within that time where a path lives, and is full.
     static let movingBytes: UInt64 = 65_536
 }

@@ -52,9 +52,9 @@ extension SidecarCore {
 
     // MARK: Announcing
 
-    mutating func announce(at places: Places) {
-        let isElsewhere = !self.places.addresses.isEmpty && self.places.addresses != places.addresses
-        self.places = places
+    mutating func announce(at places: OwnEndpoints) {
+        let isElsewhere = !self.endpoints.addresses.isEmpty && self.endpoints.addresses != places.addresses
+        self.endpoints = places
         register()
         if isElsewhere { hostMoved() }
     }
@@ -75,7 +75,7 @@ extension SidecarCore {
     }
 
     private var topicsToAnnounceOn: [String] {
-        guard configuration.isNamed, !places.all.isEmpty, !authorizer.isOwnRevoked else { return [] }
+        guard configuration.isNamed, !endpoints.all.isEmpty, !authorizer.isOwnRevoked else { return [] }
         return
             (configuration.isServer && !isWithheld ? [TopicName.service(configuration.workload)] : [])
             + (isReplica ? [TopicName.state(configuration.workload)] : [])
@@ -83,20 +83,20 @@ extension SidecarCore {
     }
 
     private mutating func announcement(on topic: String, by credential: Credential) -> [UInt8]? {
-        let left = now.wall.span(until: credential.validUntil)
+        let left = now.wall.duration(until: credential.validUntil)
         guard left > .seconds(0) else { return nil }
         var announcement = Announcement(
             topic: TopicID(name: topic, key: credential.discoveryKey),
             certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence,
             timeToLive: min(Limits.announcementLife, left),
-            endpoints: Array(places.all.prefix(Limits.announcementEndpointsMaximum)),
+            endpoints: Array(endpoints.all.prefix(Limits.announcementEndpointsMaximum)),
             versions: Limits.wireVersions)
-        announcement.mark(relays: places.relays)
+        announcement.mark(relays: endpoints.relays)
         if topic == TopicName.channels(configuration.workload.namespace) {
             announcement.mark(subscribes: configuration.subscribes, key: credential.discoveryKey)
         }
-        announcement.mark(zone: places.zone)
-        if places.zone != nil, let bytes = try? announcement.signed(by: credential.signingKey) {
+        announcement.mark(zone: endpoints.zone)
+        if endpoints.zone != nil, let bytes = try? announcement.signed(by: credential.signingKey) {
             return bytes
         }
         // Long names and many addresses may leave no room for it.

@@ -44,12 +44,12 @@ package struct SidecarCore {
     var addresses: VirtualAddresses?
     /// The table of an earlier incarnation, taken over once the trust domain is known.
     let restoredAddresses: VirtualAddresses?
-    var places = Places()
+    var endpoints = OwnEndpoints()
     var detours = Detours()
     /// The static key before the newest: a request to call back may have been sealed to it.
     var formerStaticKey: X25519KeyPair?
     var answeredCalls = PassedCalls()
-    var callAllowance = Allowance(burst: Limits.callRequestsBurst, perSecond: Limits.callRequestsPerSecond)
+    var callAllowance = TokenBucket(burst: Limits.callRequestsBurst, perSecond: Limits.callRequestsPerSecond)
     /// Requests to call back that weren't followed.
     package internal(set) var refusedCalls: UInt64 = 0
     var isNodeConnected = false
@@ -120,10 +120,10 @@ package struct SidecarCore {
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
     /// Those of `gatewayPorts` at which the program listens.
     var openGatewayPorts: Set<ServicePort> = []
-    /// What the door decides by.
+    /// What the port proxy decides by.
     package internal(set) var portProxyRules = PortProxyRules()
     /// What they were made of: the epoch of decisions, whether records were kept, and the newest beacon.
-    private var doorBasis: (DecisionEpoch, Bool, MonotonicTime?)?
+    private var portProxyBasis: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// Of the input that is being handled.
     var now: Now
@@ -219,9 +219,9 @@ package struct SidecarCore {
         handle(input)
         fireTimers()
         let basis = (decisionEpoch, isUnrecordable, authorizer.policy?.freshUntil)
-        if doorBasis.map({ $0 != basis }) ?? true {
-            doorBasis = basis
-            adaptDoor()
+        if portProxyBasis.map({ $0 != basis }) ?? true {
+            portProxyBasis = basis
+            adaptPortProxy()
         }
     }
 
@@ -234,8 +234,8 @@ package struct SidecarCore {
         case .beacon(let bytes): beaconCame(bytes)
         case .nodePolicy(let message): policyMessage(message, from: .node)
         case .listening(let endpoints, let relays, let callable, let zone):
-            announce(at: Places(all: endpoints, relays: relays, callable: callable, zone: zone))
-        case .detours(let places, let isOpen): detours = Detours(places: places, isOpen: isOpen)
+            announce(at: OwnEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
+        case .detours(let places, let isOpen): detours = Detours(endpoints: places, isOpen: isOpen)
         case .configuration(let configuration): adopt(configuration)
         case .hasIPv6:
             wantsIPv6 = true
@@ -412,7 +412,7 @@ extension SidecarCore {
         var sentVerdicts: Verdicts?
         /// What the peer last said that it allows us; nil until it does.
         var verdicts: Verdicts?
-        var hearing = Hearing()
+        var hearing = Liveness()
         var ways = Ways()
         var flows: [StreamID: FlowHandle] = [:]
         var route = LinkRoute()

@@ -33,7 +33,7 @@ package struct SpanQueue: Sendable {
     /// Takes ended flows; false where there is no room.
     @discardableResult
     package mutating func append(_ record: FlowRecord, at now: MonotonicTime) -> Bool {
-        guard FlowSpans.isSpan(record) else { return true }
+        guard FlowSpans.isDuration(record) else { return true }
         guard waiting.count + sending.count < Limits.spanQueueMaximum else {
             droppedCount &+= 1
             return false
@@ -68,7 +68,7 @@ package struct SpanQueue: Sendable {
     ///   - wait: what a busy collector has asked for.
     ///   - jitter: any number, so that the sidecars of a host don't all come again at one time.
     package mutating func replied(
-        _ reply: Reply, at now: MonotonicTime, rejected: UInt64 = 0, wait: MonotonicTime.Span? = nil,
+        _ reply: Reply, at now: MonotonicTime, rejected: UInt64 = 0, wait: MonotonicTime.Duration? = nil,
         jitter: UInt8 = 0
     ) {
         defer { sending = [] }
@@ -88,7 +88,7 @@ package struct SpanQueue: Sendable {
             let pause = wait.map { min(max($0, Limits.spanGathering), Limits.spanWaitMaximum) } ?? usual
             // Up to a quarter more.
             let more = pause.nanoseconds / 1024 * UInt64(jitter)
-            retryAt = now + pause + MonotonicTime.Span(nanoseconds: more)
+            retryAt = now + pause + MonotonicTime.Duration(nanoseconds: more)
         }
     }
 
@@ -107,10 +107,10 @@ extension Limits {
     package static let spanQueueMaximum = 2_048
     package static let spanBatchMaximum = 256
     /// How long spans wait for others to go with them.
-    package static let spanGathering = MonotonicTime.Span.seconds(1)
-    package static let spanRetryMaximum = MonotonicTime.Span.seconds(30)
+    package static let spanGathering = MonotonicTime.Duration.seconds(1)
+    package static let spanRetryMaximum = MonotonicTime.Duration.seconds(30)
     /// The longest pause that a collector may ask for.
-    package static let spanWaitMaximum = MonotonicTime.Span.seconds(3600)
+    package static let spanWaitMaximum = MonotonicTime.Duration.seconds(3600)
     /// How long a collector may take for a connection, or an answer.
-    package static let spanTimeout = MonotonicTime.Span.seconds(10)
+    package static let spanTimeout = MonotonicTime.Duration.seconds(10)
 }

@@ -19,7 +19,7 @@ package struct Announcement: Hashable, Sendable {
     package var incarnation: UInt64
     package var sequence: UInt64
     /// To the millisecond; at most `Limits.announcementLifeMaximum`.
-    package var timeToLive: MonotonicTime.Span
+    package var timeToLive: MonotonicTime.Duration
     /// Where its sidecar listens; at least one.
     package var endpoints: [Endpoint]
     package var staticKey: X25519PublicKey
@@ -44,7 +44,7 @@ package struct Announcement: Hashable, Sendable {
     /// - Parameter certificate: one's own leaf, or a node's own; another kind is a programmer's error.
     package init(
         topic: TopicID, certificate: Certificate, incarnation: UInt64, sequence: UInt64,
-        timeToLive: MonotonicTime.Span, endpoints: [Endpoint], versions: ClosedRange<UInt8>
+        timeToLive: MonotonicTime.Duration, endpoints: [Endpoint], versions: ClosedRange<UInt8>
     ) {
         guard let identity = certificate.identity, let instance = certificate.contents.instance,
             let staticKey = certificate.contents.staticKey
@@ -75,7 +75,7 @@ package struct Announcement: Hashable, Sendable {
     /// - Parameter certificate: a leaf that `TrustBundle.verify` has accepted, with the same `skew`.
     package func verify(
         certificate: Certificate, discoveryKey: DiscoveryKey, at now: WallTime,
-        skew: MonotonicTime.Span = Limits.peerClockSkew
+        skew: MonotonicTime.Duration = Limits.peerClockSkew
     ) throws(AnnouncementError) {
         guard certificate.hash == certificateHash, certificate.identity == identity,
             certificate.contents.instance == instance
@@ -95,9 +95,9 @@ package struct Announcement: Hashable, Sendable {
     ///
     /// - Parameter age: what others held it for.
     package func life(
-        under certificate: Certificate, at now: WallTime, age: MonotonicTime.Span = .seconds(0),
-        skew: MonotonicTime.Span = Limits.peerClockSkew
-    ) -> MonotonicTime.Span {
+        under certificate: Certificate, at now: WallTime, age: MonotonicTime.Duration = .seconds(0),
+        skew: MonotonicTime.Duration = Limits.peerClockSkew
+    ) -> MonotonicTime.Duration {
         let left = timeToLive.milliseconds - min(age.milliseconds, timeToLive.milliseconds)
         let end = certificate.notAfter + skew
         guard now < end else { return .seconds(0) }
@@ -172,7 +172,8 @@ extension Announcement {
                 canonical: signed.body, of: "announcement", keys: Key.topic...Key.certificateHash)
         } catch { throw AnnouncementError(error) }
         do { try self.init(fields: read.known) } catch { throw AnnouncementError(error) }
-        (version, unknown) = (read.version, read.unknown)
+        version = read.version
+        unknown = read.unknown
         self.signed = signed
         // One encoding per value.
         guard body() == signed.body else { throw .invalid(field: "encoding") }

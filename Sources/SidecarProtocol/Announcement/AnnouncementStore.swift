@@ -36,10 +36,10 @@ package struct AnnouncementStore: Sendable {
         /// It says nothing else than the one before it.
         package let isRenewal: Bool
         fileprivate let arrived: MonotonicTime
-        fileprivate let ageAtArrival: MonotonicTime.Span
+        fileprivate let ageAtArrival: MonotonicTime.Duration
 
         /// How long it has been held, here and by those it came through.
-        package func age(at now: MonotonicTime) -> MonotonicTime.Span {
+        package func age(at now: MonotonicTime) -> MonotonicTime.Duration {
             ageAtArrival + (now - arrived)
         }
     }
@@ -49,14 +49,14 @@ package struct AnnouncementStore: Sendable {
         package var incarnation: UInt64
         /// When the time to live is over of all its announcements, wherever they are.
         package var until: MonotonicTime
-        package var tombstone: Burial?
+        package var tombstone: StoredTombstone?
         /// Where it is announced now.
         fileprivate(set) var topics: Set<TopicID> = []
 
         fileprivate func isOver(at now: MonotonicTime) -> Bool { topics.isEmpty && until <= now }
     }
 
-    package struct Burial: Hashable, Sendable {
+    package struct StoredTombstone: Hashable, Sendable {
         package let tombstone: Tombstone
         package let bytes: [UInt8]
         package let id: UpdateID
@@ -68,7 +68,7 @@ package struct AnnouncementStore: Sendable {
     private struct Waiting: Sendable {
         let certificateHash: [UInt8]
         let bytes: [UInt8]
-        let age: MonotonicTime.Span
+        let age: MonotonicTime.Duration
         let arrived: MonotonicTime
         var until: MonotonicTime { arrived + Limits.nodeWaitingLife }
     }
@@ -139,13 +139,13 @@ package struct AnnouncementStore: Sendable {
 
     package var allEntries: [Entry] { entries.values.flatMap(\.values) }
 
-    package func burial(of instance: InstanceID) -> Burial? { memories[instance]?.tombstone }
+    package func burial(of instance: InstanceID) -> StoredTombstone? { memories[instance]?.tombstone }
 
     package func entry(_ instance: InstanceID, on topic: TopicID) -> Entry? { entries[topic]?[instance] }
 
-    package var burials: [Burial] { memories.values.compactMap(\.tombstone) }
+    package var burials: [StoredTombstone] { memories.values.compactMap(\.tombstone) }
 
-    package func burials(on topic: TopicID) -> [Burial] {
+    package func burials(on topic: TopicID) -> [StoredTombstone] {
         burials.filter { $0.topics.contains(topic) }
     }
 
@@ -225,7 +225,7 @@ extension AnnouncementStore {
     /// What waited for this certificate, to be handed to `accept` again.
     package mutating func takeWaiting(
         for certificateHash: [UInt8], at now: MonotonicTime
-    ) -> [(bytes: [UInt8], age: MonotonicTime.Span)] {
+    ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
         let ready = waiting.filter { $0.certificateHash == certificateHash }
             .map { (bytes: $0.bytes, age: $0.age + (now - $0.arrived)) }
         waiting.removeAll { $0.certificateHash == certificateHash }
@@ -277,7 +277,7 @@ extension AnnouncementStore {
 
     /// - Parameter age: for how long others have held it.
     package mutating func accept(
-        _ bytes: [UInt8], age: MonotonicTime.Span = .seconds(0), at now: Now
+        _ bytes: [UInt8], age: MonotonicTime.Duration = .seconds(0), at now: Now
     ) -> Verdict {
         do {
             guard let (announcement, chain) = try check(bytes, at: now) else {
@@ -307,7 +307,7 @@ extension AnnouncementStore {
         }
     }
 
-    private mutating func wait(_ bytes: [UInt8], age: MonotonicTime.Span, at now: Now) -> Verdict {
+    private mutating func wait(_ bytes: [UInt8], age: MonotonicTime.Duration, at now: Now) -> Verdict {
         guard let announcement = try? Announcement(canonical: bytes) else { return .stale }
         guard waiting.count < capacity.waiting else {
             return .refused(
@@ -356,7 +356,7 @@ extension AnnouncementStore {
     /// - Parameter chain: of the leaf that signed it, verified.
     package mutating func bury(
         _ bytes: [UInt8], chain: Chain, at now: MonotonicTime
-    ) throws(StoreRefusal) -> Burial? {
+    ) throws(StoreRefusal) -> StoredTombstone? {
         let tombstone: Tombstone
         do {
             tombstone = try Tombstone(canonical: bytes)
@@ -372,7 +372,7 @@ extension AnnouncementStore {
         try remember(
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
-        let burial = Burial(
+        let burial = StoredTombstone(
             tombstone: tombstone, bytes: bytes, id: AnnouncementStore.updateID(of: bytes),
             leaf: chain.leaf.encoded,
             issuer: chain.issuer.encoded, topics: chain.topics)
@@ -390,7 +390,7 @@ extension AnnouncementStore {
     /// is left out.
     package mutating func restore(_ saved: [SavedMemory], at now: Now) {
         for item in saved where item.until > now.wall {
-            let left = min(now.wall.span(until: item.until), Limits.announcementLife)
+            let left = min(now.wall.duration(until: item.until), Limits.announcementLife)
             guard
                 (try? remember(
                     item.instance, incarnation: item.incarnation, until: now.monotonic + left,
@@ -423,7 +423,8 @@ extension AnnouncementStore {
     }
 
     private mutating func remove(_ announcement: Announcement) {
-        let (instance, topic) = (announcement.instance, announcement.topic)
+        let instance = announcement.instance
+        let topic = announcement.topic
         guard entries[topic]?.removeValue(forKey: instance) != nil else { return }
         if entries[topic]?.isEmpty == true { entries[topic] = nil }
         memories[instance]?.topics.remove(topic)

@@ -164,7 +164,7 @@ extension Limits {
     /// Two certificates, and what is around them.
     package static let callRequestBytesMaximum = 2_560
     /// From a request to the connection that it asks for.
-    package static let callBackSpan = MonotonicTime.Span.seconds(5)
+    package static let callBackDuration = MonotonicTime.Duration.seconds(5)
     /// Requests that a callee opens at once, and each second after those.
     package static let callRequestsBurst = 64
     package static let callRequestsPerSecond: UInt64 = 16
@@ -183,7 +183,10 @@ package struct PassedCalls: Sendable {
     /// - Returns: false where it is known.
     package mutating func insert(_ number: CallNumber) -> Bool {
         guard !newer.contains(number), !older.contains(number) else { return false }
-        if newer.count >= Limits.passedCallsMaximum / 2 { (older, newer) = (newer, []) }
+        if newer.count >= Limits.passedCallsMaximum / 2 {
+            older = newer
+            newer = []
+        }
         newer.insert(number)
         return true
     }

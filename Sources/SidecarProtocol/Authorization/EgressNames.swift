@@ -89,9 +89,9 @@ package struct EgressNames: Sendable {
 
 extension Limits {
     /// How often a name outside that was asked for is looked up again, and how soon after a failure.
-    package static let egressLookupInterval = MonotonicTime.Span.seconds(60)
-    package static let egressLookupRetry = MonotonicTime.Span.seconds(10)
+    package static let egressLookupInterval = MonotonicTime.Duration.seconds(60)
+    package static let egressLookupRetry = MonotonicTime.Duration.seconds(10)
     /// How long an address stays allowed after it was last in its name's answer: answers that change at
     /// each question leave out most addresses of a large service.
-    package static let egressAddressKept = MonotonicTime.Span.seconds(3_600)
+    package static let egressAddressKept = MonotonicTime.Duration.seconds(3_600)
 }

@@ -30,10 +30,10 @@ package struct EgressPolicy: Sendable {
     package let isPublic: Bool
 
     package init(_ configuration: WorkloadConfiguration) {
-        isPublic = configuration.egress.contains { $0.place == .addresses(.outside) }
+        isPublic = configuration.egress.contains { $0.destination == .addresses(.outside) }
         for line in configuration.egress {
             lines.insert(line)
-            switch line.place {
+            switch line.destination {
             case .addresses(let addresses):
                 grants[EgressRange(addresses, line.ports)] = Grant(line: line, until: nil)
             case .host(let host):
@@ -72,13 +72,13 @@ package struct EgressPolicy: Sendable {
 
     /// The line that lets flows to a host out, a name or an address.
     ///
-    /// - Parameter place: where the host of the workload finds it, if it is an address.
-    func line(allowing host: String, port: UInt16, at place: AddressPlace) -> Line? {
+    /// - Parameter scope: where the host of the workload finds it, if it is an address.
+    func line(allowing host: String, port: UInt16, at scope: AddressScope) -> Line? {
         if let ports = ports[host]?.first(where: { $0.contains(port) }) { return Line(.host(host), ports) }
         guard let address = IPAddress(parsing: host) else {
-            return lines.first { $0.place == .addresses(.outside) && $0.ports.contains(port) }
+            return lines.first { $0.destination == .addresses(.outside) && $0.ports.contains(port) }
         }
-        return grant(for: Endpoint(address, port), at: place)?.line
+        return grant(for: Endpoint(address, port), at: scope)?.line
     }
 
     /// Takes a resolver's answer over; returns the addresses that may be passed on, and what is allowed
@@ -126,9 +126,9 @@ package struct EgressPolicy: Sendable {
     }
 
     /// The grant that says most of `endpoint`: its own one, before that of a network.
-    func grant(for endpoint: Endpoint, at place: AddressPlace = .link) -> Grant? {
+    func grant(for endpoint: Endpoint, at scope: AddressScope = .link) -> Grant? {
         if let grant = grants[EgressRange(endpoint)] { return grant }
-        let found = grants.filter { $0.key.contains(endpoint, at: place) }
+        let found = grants.filter { $0.key.contains(endpoint, at: scope) }
         return found.first { $0.key.addresses.single != nil }?.value
             ?? found.values.min { $0.line.spelling < $1.line.spelling }
     }

@@ -62,7 +62,7 @@ extension EgressPolicy {
     /// Why a flow to `endpoint` was refused.
     package func denial(of endpoint: Endpoint) -> String {
         let line = grant(for: endpoint)?.line
-        switch line?.place {
+        switch line?.destination {
         // Its own line allows it, and there was no room.
         case .host: return rule(for: endpoint) ?? Remedy.noEgress
         case .addresses(.lan):

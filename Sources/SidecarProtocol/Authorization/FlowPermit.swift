@@ -6,7 +6,7 @@
 //   the only factory). Every path by which a flow's bytes can go asks the flow's permit first, through
 //   `admitSent` or `admitReceived`, which compare two integers: the decision epoch under which the
 //   permit was last decided, and the epoch that is in force. Whatever could change a verdict raises the
-//   epoch; the sidecar then decides all live permits anew, before it reads another byte: a flow that is
+//   epoch; the sidecar then decides all live permits again, before it reads another byte: a flow that is
 //   still allowed has its permit confirmed under the new epoch, and any other is revoked. A permit that
 //   was missed would fail closed, since its epoch is old.
 //
@@ -34,7 +34,7 @@ package final class DecisionGate {
 
     package init(clock: (() -> MonotonicTime)? = nil) { self.clock = clock }
 
-    /// Every permit that isn't decided anew stops admitting bytes.
+    /// Every permit that isn't decided again stops admitting bytes.
     func raise() { epoch = DecisionEpoch(number: epoch.number + 1) }
 }
 
@@ -63,7 +63,7 @@ package protocol FlowMeter: AnyObject {
     var bytesSent: UInt64 { get }
     var bytesReceived: UInt64 { get }
     /// From the caller's first word to the first answer, once that is known.
-    var answerSpan: MonotonicTime.Span? { get }
+    var answerTimeout: MonotonicTime.Duration? { get }
 }
 
 package final class FlowPermit {
@@ -103,7 +103,7 @@ package final class FlowPermit {
         return true
     }
 
-    /// The flow was decided anew under the epoch in force, and is allowed.
+    /// The flow was decided again under the epoch in force, and is allowed.
     package func confirm() { epoch = gate.epoch }
 
     /// No byte moves on this flow again.

@@ -57,7 +57,8 @@ package struct ChannelVerdicts {
         _ channel: [UInt8], in epoch: DecisionEpoch, _ decide: () -> Bool
     ) -> Bool {
         if epoch != self.epoch || known.count >= Limits.channelVerdictsMaximum {
-            (self.epoch, known) = (epoch, [:])
+            self.epoch = epoch
+            known = [:]
         }
         if let verdict = known[channel] { return verdict }
         let verdict = decide()

@@ -100,23 +100,23 @@ package struct ChannelFrameReader {
 
     private func patterns(in body: Range<Int>) throws(ChannelFrameError) -> [[UInt8]] {
         var patterns: [[UInt8]] = []
-        var place = body.lowerBound
-        while place < body.upperBound {
-            guard place + 2 <= body.upperBound, patterns.count < Limits.configurationListMaximum else {
+        var position = body.lowerBound
+        while position < body.upperBound {
+            guard position + 2 <= body.upperBound, patterns.count < Limits.configurationListMaximum else {
                 throw .malformed(ChannelFrame.Kind.interest)
             }
-            let end = place + 2 + Int(number(at: place, bytes: 2))
-            guard end <= body.upperBound, end - place - 2 <= Limits.channelPatternBytesMaximum else {
+            let end = position + 2 + Int(number(at: position, bytes: 2))
+            guard end <= body.upperBound, end - position - 2 <= Limits.channelPatternBytesMaximum else {
                 throw .malformed(ChannelFrame.Kind.interest)
             }
-            patterns.append(Array(bytes[place + 2..<end]))
-            place = end
+            patterns.append(Array(bytes[position + 2..<end]))
+            position = end
         }
         return patterns
     }
 
-    private func number(at place: Int, bytes count: Int) -> UInt64 {
-        bytes[place..<place + count].reduce(0) { $0 << 8 | UInt64($1) }
+    private func number(at index: Int, bytes count: Int) -> UInt64 {
+        bytes[index..<index + count].reduce(0) { $0 << 8 | UInt64($1) }
     }
 
     private static let retainedBytes = 64 << 10

@@ -29,7 +29,7 @@ package struct FlowSpread: Hashable, Sendable {
     }
 
     /// On whose arc a point lies; nil where nobody has one.
-    package static func place(of point: UInt64, among weights: [UInt64]) -> Int? {
+    package static func position(of point: UInt64, among weights: [UInt64]) -> Int? {
         let whole = weights.reduce(0, +)
         guard whole > 0 else { return nil }
         var rest = point.multipliedFullWidth(by: whole).high

@@ -14,27 +14,27 @@ import Identity
 import Primitives
 import Workloads
 
-package enum Nearness: Int, Comparable, Sendable, CaseIterable {
+package enum Locality: Int, Comparable, Sendable, CaseIterable {
     case host, zone, elsewhere
 
-    package static func < (left: Nearness, right: Nearness) -> Bool { left.rawValue < right.rawValue }
+    package static func < (left: Locality, right: Locality) -> Bool { left.rawValue < right.rawValue }
 }
 
 package struct InstanceChoice {
     package struct Candidate: Sendable {
         package var link: LinkID
-        package var nearness: Nearness
+        package var locality: Locality
         package var version: VersionPrefix?
-        package var experience: InstanceExperience
+        package var experience: InstanceStatistics
         /// Flows of other callers there, as far as it told.
         package var others: Double
 
         package init(
-            link: LinkID, nearness: Nearness = .host, version: VersionPrefix? = nil,
-            experience: InstanceExperience = .init(), others: Double = 0
+            link: LinkID, locality: Locality = .host, version: VersionPrefix? = nil,
+            experience: InstanceStatistics = .init(), others: Double = 0
         ) {
             self.link = link
-            self.nearness = nearness
+            self.locality = locality
             self.version = version
             self.experience = experience
             self.others = others
@@ -83,9 +83,9 @@ package struct InstanceChoice {
     private static func ofVersion(
         _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
     ) -> [Candidate] {
-        let groups = candidates.map { shares.place(of: $0.version) }
+        let groups = candidates.map { shares.position(of: $0.version) }
         let weights = shares.weights.enumerated().map { groups.contains($0.offset) ? $0.element : 0 }
-        guard let chosen = FlowSpread.place(of: point, among: weights) else { return candidates }
+        guard let chosen = FlowSpread.position(of: point, among: weights) else { return candidates }
         return zip(candidates, groups).filter { $0.1 == chosen }.map(\.0)
     }
 
@@ -95,8 +95,8 @@ package struct InstanceChoice {
         _ candidates: [Candidate], _ chances: inout some RandomNumberGenerator
     ) -> Candidate? {
         var best: Candidate?
-        for nearness in Nearness.allCases {
-            let tier = candidates.filter { $0.nearness == nearness }
+        for locality in Locality.allCases {
+            let tier = candidates.filter { $0.locality == locality }
             guard let next = better(of: tier, &chances) else { continue }
             guard let near = best else {
                 best = next

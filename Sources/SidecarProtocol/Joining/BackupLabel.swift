@@ -1,5 +1,5 @@
 // The first piece of a host's backup: which host it is, and all that it takes to look whether that host still runs.
-// The pieces after it are a tar archive of the state folder.
+// The pieces after it are a tar archive of the state directory.
 
 import Identity
 import Primitives
@@ -17,8 +17,11 @@ package struct BackupLabel: Hashable, Sendable {
     package init(
         made: WallTime, identity: TrustGrant, endpoints: [Endpoint], nodeFile: [UInt8], isShared: Bool
     ) {
-        (self.made, self.identity, self.endpoints) = (made, identity, endpoints)
-        (self.nodeFile, self.isShared) = (nodeFile, isShared)
+        self.made = made
+        self.identity = identity
+        self.endpoints = endpoints
+        self.nodeFile = nodeFile
+        self.isShared = isShared
     }
 
     package var host: String { identity.issuer.hostName ?? "?" }

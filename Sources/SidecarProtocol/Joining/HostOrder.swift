@@ -13,7 +13,7 @@ package enum HostOrder: Hashable, Sendable {
     ///   - hosts: how many may come.
     ///   - manages: whether they become managers, while there is room.
     case invite(
-        proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Span, hosts: Int = 1,
+        proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration, hosts: Int = 1,
         manages: Bool = false)
     /// A guest asks, who has shown that it knows the code.
     case admit(proof: [UInt8], JoinRequest)
@@ -47,10 +47,10 @@ package enum HostOrder: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .invite(let proof, let names, let span, let hosts, let manages):
+            case .invite(let proof, let names, let duration, let hosts, let manages):
                 [
                     .unsigned(Kind.invite), .bytes(proof), .texts(names.map(\.description)),
-                    .unsigned(span.milliseconds),
+                    .unsigned(duration.milliseconds),
                 ] + HostOrder.guests(hosts, manages)
             case .admit(let proof, let request):
                 [.unsigned(Kind.admit), .bytes(proof), .bytes(request.encoded())]

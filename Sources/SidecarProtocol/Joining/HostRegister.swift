@@ -8,7 +8,7 @@
 //
 //   The issuer of each manager keeps this, on its disk before it answers: the next one knows
 //   which codes are open, and which were used. An invitation is known by a proof that only its code gives: the
-//   node, which talks to strangers, can't make the issuer sign for a host that nobody invited.
+//   node, which talks to unauthenticated peers, can't make the issuer sign for a host that nobody invited.
 
 import Identity
 import Primitives
@@ -27,7 +27,10 @@ package struct HostRegister: Sendable {
         package var mayManage = false
 
         package init(name: String, key: SigningPublicKey, names: [IdentityPattern], joined: WallTime) {
-            (self.name, self.key, self.names, self.joined) = (name, key, names, joined)
+            self.name = name
+            self.key = key
+            self.names = names
+            self.joined = joined
         }
     }
 
@@ -52,7 +55,8 @@ package struct HostRegister: Sendable {
     ///   - proof: the hash of `InvitationSecret.proof`.
     ///   - places: how many hosts may come by it.
     package mutating func invite(
-        _ proof: [UInt8], toRun names: [IdentityPattern], places: Int = 1, for span: MonotonicTime.Span,
+        _ proof: [UInt8], toRun names: [IdentityPattern], places: Int = 1,
+        for duration: MonotonicTime.Duration,
         manages: Bool = false, bundle: [UInt8] = [], at now: MonotonicTime
     ) throws(JoinRefusal) {
         // Those that are over are still told so.
@@ -66,7 +70,7 @@ package struct HostRegister: Sendable {
         }
         guard invitations.count < Limits.invitationsMaximum else { throw .tooManyInvitations }
         invitations[proof] = Invitation(
-            names: names, until: now + min(span, Limits.invitationLife),
+            names: names, until: now + min(duration, Limits.invitationLife),
             places: min(max(places, 1), Limits.invitationHostsMaximum), manages: manages, bundle: bundle)
     }
 
@@ -147,7 +151,8 @@ package struct HostRegister: Sendable {
     package mutating func promote(_ name: String) throws(JoinRefusal) {
         guard let index = hosts.firstIndex(where: { $0.name == name }) else { throw .unregistered(name) }
         guard hosts[index].names.contains(.everything) else { throw .mayNotOperate(name) }
-        (hosts[index].mayOperate, hosts[index].mayManage) = (true, true)
+        hosts[index].mayOperate = true
+        hosts[index].mayManage = true
     }
 
     /// The code by which it came is good for nobody any more.
@@ -179,7 +184,7 @@ extension HostRegister.Host {
     /// For its issuer.
     package func certificate(
         of domain: String, by root: SigningKeyPair, at now: WallTime,
-        for life: MonotonicTime.Span = Limits.issuerLifetime, serial: UInt64
+        for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> Certificate {
         var contents = CertificateContents(
             kind: .issuer, trustDomain: domain, subject: .host(name), signingKey: key,
@@ -236,13 +241,13 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
             "the host \(host) wasn't invited to run everything, and so gets no operator's key; see mesh trust"
                 + " operator-key"
         case .otherClock(let milliseconds):
-            "this host's clock is \(JoinRefusal.span(milliseconds)) \(milliseconds < 0 ? "behind" : "ahead of")"
+            "this host's clock is \(JoinRefusal.duration(milliseconds)) \(milliseconds < 0 ? "behind" : "ahead of")"
                 + " the inviting host's; set the one that is wrong (timedatectl set-ntp true), and use the"
                 + " same token again"
         }
     }
 
-    private static func span(_ milliseconds: Int64) -> String {
+    private static func duration(_ milliseconds: Int64) -> String {
         let seconds = milliseconds.magnitude / 1000
         if seconds >= 172_800 { return "\(seconds / 86_400) days" }
         return seconds >= 120 ? "\((seconds + 30) / 60) minutes" : "\(seconds) seconds"
@@ -259,7 +264,7 @@ extension Limits {
     /// Open ones, and those that are still told that they are over.
     package static let invitationsMaximum = 64
     /// For how long after its end a code is told that it was used, or is too old.
-    package static let invitationMemory = MonotonicTime.Span.seconds(3600)
+    package static let invitationMemory = MonotonicTime.Duration.seconds(3600)
     package static let registeredHostsMaximum = 256
     /// That come by one code.
     package static let invitationHostsMaximum = 64

@@ -22,26 +22,26 @@ package enum InvitationTextError: Error, Equatable, Sendable {
     case laterVersion
 }
 
-extension InvitationCode {
+extension JoinToken {
     /// In groups of five letters, with dashes between them.
     package var text: String {
-        let letters = Array(InvitationLetters.text(of: encoded))
-        return stride(from: 0, to: letters.count, by: InvitationLetters.groupCount)
-            .map { String(letters[$0..<min($0 + InvitationLetters.groupCount, letters.count)]) }
+        let letters = Array(JoinTokenAlphabet.text(of: encoded))
+        return stride(from: 0, to: letters.count, by: JoinTokenAlphabet.groupCount)
+            .map { String(letters[$0..<min($0 + JoinTokenAlphabet.groupCount, letters.count)]) }
             .joined(separator: "-")
     }
 
     package init(typed text: String) throws(InvitationTextError) {
-        let values = try InvitationLetters.values(of: text)
+        let values = try JoinTokenAlphabet.values(of: text)
         guard !values.isEmpty else { throw .empty }
         do throws(Refusal) {
-            self = try InvitationCode(values: values)
+            self = try JoinToken(values: values)
         } catch {
-            if let error = InvitationCode.slip(in: values) { throw error }
+            if let error = JoinToken.slip(in: values) { throw error }
             switch error {
             case .length(nil): throw .incomplete(missing: nil)
             case .length(let expected?):
-                let missing = InvitationLetters.count(ofBytes: expected) - values.count
+                let missing = JoinTokenAlphabet.count(ofBytes: expected) - values.count
                 throw missing > 0 ? .incomplete(missing: missing) : .tooLong(by: -missing)
             case .laterVersion: throw .laterVersion
             case .checksum, .malformed: throw .wrong
@@ -50,23 +50,23 @@ extension InvitationCode {
     }
 
     private init(values: [UInt8]) throws(Refusal) {
-        let (bytes, isExact) = InvitationLetters.bytes(of: values)
+        let (bytes, isExact) = JoinTokenAlphabet.bytes(of: values)
         try self.init(parsing: bytes)
         guard isExact else { throw .length(expected: bytes.count) }
     }
 
     /// Where one other letter, or two that change places, make it right.
     private static func slip(in values: [UInt8]) -> InvitationTextError? {
-        guard values.count <= InvitationLetters.searchedMaximum else { return nil }
+        guard values.count <= JoinTokenAlphabet.searchedMaximum else { return nil }
         let effects = values.indices.map { InvitationChecksum.effects(at: $0, of: values.count) }
-        let wanted = InvitationChecksum.rest(of: InvitationLetters.bytes(of: values).bytes)
+        let wanted = InvitationChecksum.rest(of: JoinTokenAlphabet.bytes(of: values).bytes)
         var found: Set<Int> = []
         func tryOut(_ change: UInt8, at places: Range<Int>) {
             let effect = places.reduce(0) { $0 ^ effects[$1][Int(change)] }
             guard effect == wanted else { return }
             var tried = values
             for place in places { tried[place] ^= change }
-            if (try? InvitationCode(values: tried)) != nil { found.insert(places.lowerBound) }
+            if (try? JoinToken(values: tried)) != nil { found.insert(places.lowerBound) }
         }
         for index in values.indices {
             for change in UInt8(1)..<32 { tryOut(change, at: index..<(index + 1)) }
@@ -74,11 +74,11 @@ extension InvitationCode {
             tryOut(values[index] ^ values[index - 1], at: (index - 1)..<(index + 1))
         }
         guard found.count == 1, let index = found.first else { return nil }
-        let start = index - index % InvitationLetters.groupCount
-        let group = values[start..<min(start + InvitationLetters.groupCount, values.count)]
+        let start = index - index % JoinTokenAlphabet.groupCount
+        let group = values[start..<min(start + JoinTokenAlphabet.groupCount, values.count)]
         return .mistyped(
-            group: start / InvitationLetters.groupCount + 1,
-            text: String(group.map { InvitationLetters.alphabet[Int($0)] }))
+            group: start / JoinTokenAlphabet.groupCount + 1,
+            text: String(group.map { JoinTokenAlphabet.alphabet[Int($0)] }))
     }
 }
 
@@ -93,18 +93,18 @@ private enum InvitationChecksum {
     /// What each change of one letter does to `rest`, by the bits that it changes.
     static func effects(at index: Int, of count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
-        let nothing = rest(of: InvitationLetters.bytes(of: letters).bytes)
+        let nothing = rest(of: JoinTokenAlphabet.bytes(of: letters).bytes)
         var effects = [UInt32](repeating: 0, count: 32)
         for bit in 0..<5 {
             letters[index] = 1 << UInt8(bit)
-            let effect = rest(of: InvitationLetters.bytes(of: letters).bytes) ^ nothing
+            let effect = rest(of: JoinTokenAlphabet.bytes(of: letters).bytes) ^ nothing
             for change in 0..<32 where change >> bit & 1 == 1 { effects[change] ^= effect }
         }
         return effects
     }
 }
 
-private enum InvitationLetters {
+private enum JoinTokenAlphabet {
     static let alphabet = Array("0123456789abcdefghjkmnpqrstvwxyz")
     static let groupCount = 5
     /// A code with host names may be longer, and its typing errors aren't looked for.
@@ -112,7 +112,8 @@ private enum InvitationLetters {
 
     static func text(of bytes: [UInt8]) -> String {
         var text = ""
-        var (held, count) = (UInt32(0), 0)
+        var held = UInt32(0)
+        var count = 0
         for byte in bytes {
             held = held << 8 | UInt32(byte)
             count += 8
@@ -130,7 +131,8 @@ private enum InvitationLetters {
     /// - Returns: also whether the last letter is needed, and has no bit that belongs to no byte.
     static func bytes(of values: [UInt8]) -> (bytes: [UInt8], isExact: Bool) {
         var bytes: [UInt8] = []
-        var (held, count) = (UInt32(0), 0)
+        var held = UInt32(0)
+        var count = 0
         for value in values {
             held = held << 5 | UInt32(value)
             count += 5

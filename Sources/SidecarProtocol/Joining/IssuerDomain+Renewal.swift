@@ -4,7 +4,7 @@ import Primitives
 extension IssuerDomain {
     /// Renews the issuer's certificate under the same key. Nil where only an offline root could.
     package func renewed(
-        at now: WallTime, for life: MonotonicTime.Span = Limits.issuerLifetime, serial: UInt64
+        at now: WallTime, for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> IssuerDomain? {
         guard let root = activeRoot, case .host(let host)? = issuerCertificate.subject else { return nil }
         var domain = self

@@ -10,7 +10,8 @@ package struct JoinRequest: Hashable, Sendable {
     package var time: WallTime
 
     package init(request: [UInt8], time: WallTime) {
-        (self.request, self.time) = (request, time)
+        self.request = request
+        self.time = time
     }
 
     package func encoded() -> [UInt8] {

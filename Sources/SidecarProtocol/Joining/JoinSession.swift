@@ -34,7 +34,8 @@ package struct JoinSession {
     ///
     /// - Parameter ephemeral: fresh, and for this session alone.
     package init(answering secret: InvitationSecret, ephemeral: X25519KeyPair) {
-        (self.secret, self.ephemeral) = (secret, ephemeral)
+        self.secret = secret
+        self.ephemeral = ephemeral
     }
 
     /// The joining side. The first flight waits in the output at once.
@@ -71,7 +72,9 @@ package struct JoinSession {
                 if let message = try take(unit) { messages.append(message) }
             }
         } catch {
-            (phase, input, output) = (.failed, [], [])
+            phase = .failed
+            input = []
+            output = []
             throw error
         }
         return messages
@@ -100,7 +103,8 @@ package struct JoinSession {
             count = flight
         case .awaitingAnswer, .established:
             guard input.count >= 2 else { return nil }
-            (head, count) = (2, Int(input[0]) << 8 | Int(input[1]))
+            head = 2
+            count = Int(input[0]) << 8 | Int(input[1])
             guard (ChaChaPoly.tagByteCount...Limits.joinMessageBytesMaximum).contains(count) else {
                 throw .recordLength(count)
             }

@@ -2,19 +2,19 @@ import Workloads
 
 extension MeshPaths {
     /// The root of a host that joined, by which it is a manager or may become one.
-    package var managerKeyFile: String { trustFolder + "/manager.key" }
-    /// The hosts that this one's root has let in. It goes where the issuer's folder goes.
-    package var hostsFile: String { issuerFolder + "/hosts" }
+    package var managerKeyFile: String { trustDirectory + "/manager.key" }
+    /// The hosts that this one's root has let in. It goes where the issuer's directory goes.
+    package var hostsFile: String { issuerDirectory + "/hosts" }
     /// Codes by which further hosts may come, as the issuer knows them: who may come, and who has.
-    package var invitationsFile: String { issuerFolder + "/invitations" }
+    package var invitationsFile: String { issuerDirectory + "/invitations" }
     /// The secrets of those that are open, as the node needs them.
-    package var invitationSecretsFile: String { tombstonesFolder + "/invitations" }
+    package var invitationSecretsFile: String { tombstonesDirectory + "/invitations" }
     /// The hosts that this one's node has seen.
-    package var knownHostsFile: String { tombstonesFolder + "/hosts" }
-    /// Nodes of BitTorrent's hash table that have answered this one.
-    package var tableNodesFile: String { tombstonesFolder + "/hash-table" }
+    package var knownHostsFile: String { tombstonesDirectory + "/hosts" }
+    /// Nodes of the DHT that have answered this one.
+    package var tableNodesFile: String { tombstonesDirectory + "/hash-table" }
     /// This host's zone by its labels.
-    package var zoneFile: String { tombstonesFolder + "/zone" }
+    package var zoneFile: String { tombstonesDirectory + "/zone" }
     /// Where sidecars wait for connections that came to the node's port.
-    package var callsSocket: String { nodeFolder + "/calls.sock" }
+    package var callsSocket: String { nodeDirectory + "/calls.sock" }
 }

@@ -12,7 +12,8 @@ package struct InvitationEnd: Hashable, Sendable {
 
     /// - Parameter boot: what the kernel calls the boot whose clock `time` is of.
     package init(_ time: MonotonicTime, in boot: String, at now: Now) {
-        (self.boot, monotonic) = (boot, time)
+        self.boot = boot
+        monotonic = time
         wall =
             time > now.monotonic ? now.wall + (time - now.monotonic) : now.wall - (now.monotonic - time)
     }
@@ -44,7 +45,8 @@ package struct SavedInvitation: Hashable, Sendable {
     package let end: InvitationEnd
 
     package init(_ secret: InvitationSecret, until end: InvitationEnd) {
-        (self.secret, self.end) = (secret, end)
+        self.secret = secret
+        self.end = end
     }
 
     package static func encoded(_ all: [SavedInvitation]) -> [UInt8] {

@@ -7,24 +7,28 @@ package struct Takeover: Sendable {
     private let hosts: [KnownHost]
     private let revoked: Set<[UInt8]>
     private let now: WallTime
-    private let silence: MonotonicTime.Span
+    private let silence: MonotonicTime.Duration
 
     /// - Parameters:
     ///   - hosts: as this host's node knows them.
     ///   - revoked: key ids that the policy in force revokes.
     ///   - silence: for how long no manager may have answered.
-    package init(hosts: [KnownHost], revoked: Set<[UInt8]>, silence: MonotonicTime.Span, at now: WallTime) {
-        (self.hosts, self.revoked, self.silence, self.now) = (hosts, revoked, silence, now)
+    package init(hosts: [KnownHost], revoked: Set<[UInt8]>, silence: MonotonicTime.Duration, at now: WallTime)
+    {
+        self.hosts = hosts
+        self.revoked = revoked
+        self.silence = silence
+        self.now = now
     }
 
     /// The managers that haven't been silent for long enough, each with the time that is left.
-    package func waits(for roster: ManagerRoster) -> [(host: KnownHost, left: MonotonicTime.Span)] {
+    package func waits(for roster: ManagerRoster) -> [(host: KnownHost, left: MonotonicTime.Duration)] {
         roster.managers.compactMap { manager in
             guard !revoked.contains(manager.hostKeyID),
                 let host = hosts.first(where: { $0.name == manager.host })
             else { return nil }
             if host.isHere { return (host, silence) }
-            return now < host.lastSeen + silence ? (host, now.span(until: host.lastSeen + silence)) : nil
+            return now < host.lastSeen + silence ? (host, now.duration(until: host.lastSeen + silence)) : nil
         }
     }
 
@@ -41,7 +45,7 @@ package struct Takeover: Sendable {
 extension Limits {
     /// The host that takes over waits for so long. The others accept it after half of that, since they may have heard
     /// the manager later.
-    package static let takeoverSilence = MonotonicTime.Span.seconds(600)
+    package static let takeoverSilence = MonotonicTime.Duration.seconds(600)
 }
 
 extension Takeover {
@@ -49,9 +53,9 @@ extension Takeover {
     package static let variable = "MESH_TAKEOVER_SECONDS"
 }
 
-extension MonotonicTime.Span {
+extension MonotonicTime.Duration {
     /// This span, unless the text is a smaller number of seconds.
-    package func shortened(toSeconds text: String?) -> MonotonicTime.Span {
+    package func shortened(toSeconds text: String?) -> MonotonicTime.Duration {
         guard let seconds = text.flatMap({ UInt64($0) }), seconds > 0, seconds < milliseconds / 1000 else {
             return self
         }

@@ -37,7 +37,8 @@ package struct KnownHost: Hashable, Sendable {
         self.issuerKeyID = issuerKeyID
         self.endpoints = endpoints
         self.version = version
-        (firstSeen, lastSeen) = (now, now)
+        firstSeen = now
+        lastSeen = now
     }
 }
 
@@ -49,7 +50,7 @@ package struct KnownHosts: Sendable {
 
     /// A host is here, or has said where it is.
     ///
-    /// - Returns: whether anything but the time is news.
+    /// - Returns: whether anything but the time is an update.
     package mutating func saw(_ seen: KnownHost) -> Bool {
         guard var known = hosts[seen.name], known.issuerKeyID == seen.issuerKeyID else {
             if hosts.count >= Limits.registeredHostsMaximum { forgetOldest() }
@@ -60,9 +61,13 @@ package struct KnownHosts: Sendable {
         let before = known
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
         // Who says a version says all.
-        if !seen.version.isEmpty { (known.version, known.keyIDs) = (seen.version, seen.keyIDs) }
+        if !seen.version.isEmpty {
+            known.version = seen.version
+            known.keyIDs = seen.keyIDs
+        }
         if !seen.names.isEmpty {
-            (known.names, known.readsSealedOrders) = (seen.names, seen.readsSealedOrders)
+            known.names = seen.names
+            known.readsSealedOrders = seen.readsSealedOrders
         }
         hosts[seen.name] = known
         return known != before

@@ -15,7 +15,7 @@ package struct NodeAbsence: Hashable, Sendable {
     /// - Parameters:
     ///   - isLaunching: whether a program waits to begin. It isn't kept waiting for the sake of others.
     ///   - chance: any number.
-    package mutating func pause(isLaunching: Bool, chance: UInt64) -> MonotonicTime.Span {
+    package mutating func pause(isLaunching: Bool, chance: UInt64) -> MonotonicTime.Duration {
         let doublings = min(requestCount, 10)
         requestCount += 1
         guard !isLaunching else {

@@ -13,7 +13,7 @@ import Workloads
 package enum ClientMessage: Hashable, Sendable {
     /// The first message of a sidecar.
     case register(NodeRegistration)
-    /// The same anew, with the next sequence.
+    /// The same again, with the next sequence.
     case renew(NodeRegistration)
     case subscribe(TopicID)
     case unsubscribe(TopicID)
@@ -29,7 +29,7 @@ package enum ClientMessage: Hashable, Sendable {
     /// About the signed policy: its head, a spec for it, a part of it, a beacon.
     case policy(PolicyMessage)
     /// `mesh invite`: who knows the secret may ask to join, for a while. Answered by `status`, or `refused`.
-    case invite(InvitationSecret, for: MonotonicTime.Span)
+    case invite(InvitationSecret, for: MonotonicTime.Duration)
     /// `mesh hosts`.
     case hosts
     /// A callee that can't be connected to is asked to call back.
@@ -43,7 +43,7 @@ package enum ClientMessage: Hashable, Sendable {
 package enum NodeMessage: Hashable, Sendable {
     /// The announcement's own bytes; its certificate is asked for by hash. Between nodes also for how long
     /// others have held it, of which its time to live is the less.
-    case announcement([UInt8], age: MonotonicTime.Span = .seconds(0))
+    case announcement([UInt8], age: MonotonicTime.Duration = .seconds(0))
     /// The chain that was asked for.
     case certificate(leaf: [UInt8], issuer: [UInt8])
     case tombstone([UInt8])
@@ -65,7 +65,7 @@ package enum NodeMessage: Hashable, Sendable {
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: what is new is named, asked for, and compared.
-    case news(OverlayMessage)
+    case overlay(OverlayMessage)
     /// Between nodes: a `ManagerStatement`.
     case manager(statement: [UInt8])
     /// This node's trust bundle has got this number. A sidecar with an older one renews its certificate. A neighbour
@@ -84,18 +84,18 @@ package struct NodeRegistration: Hashable, Sendable {
     package var issuer: [UInt8]
     /// Published when the sidecar's process ends.
     package var tombstone: [UInt8]
-    package var instanceFolder: String
+    package var instanceDirectory: String
     package var launcherProcessID: Int32
 
     package init(
         announcements: [[UInt8]], leaf: [UInt8], issuer: [UInt8], tombstone: [UInt8],
-        instanceFolder: String, launcherProcessID: Int32
+        instanceDirectory: String, launcherProcessID: Int32
     ) {
         self.announcements = announcements
         self.leaf = leaf
         self.issuer = issuer
         self.tombstone = tombstone
-        self.instanceFolder = instanceFolder
+        self.instanceDirectory = instanceDirectory
         self.launcherProcessID = launcherProcessID
     }
 }
@@ -172,8 +172,8 @@ extension ClientMessage {
             case .status: [.unsigned(8)]
             case .reload: [.unsigned(9)]
             case .policy(let message): [.unsigned(10), message.item]
-            case .invite(let secret, let span):
-                [.unsigned(32), .bytes(secret.bytes), .unsigned(span.milliseconds)]
+            case .invite(let secret, let duration):
+                [.unsigned(32), .bytes(secret.bytes), .unsigned(duration.milliseconds)]
             case .hosts: [.unsigned(33)]
             case .call(let route): [.unsigned(34)] + route.items
             case .zone(let zone): [.unsigned(35), .text(zone?.name ?? "")]
@@ -213,7 +213,7 @@ extension NodeRegistration {
     fileprivate var items: [CBOR] {
         [
             .byteStrings(announcements), .bytes(leaf), .bytes(issuer), .bytes(tombstone),
-            .text(instanceFolder), .unsigned(UInt64(max(launcherProcessID, 0))),
+            .text(instanceDirectory), .unsigned(UInt64(max(launcherProcessID, 0))),
         ]
     }
 
@@ -224,7 +224,7 @@ extension NodeRegistration {
         leaf = try fields.bytes(1, "leaf", maximum: Limits.certificateBytesMaximum)
         issuer = try fields.bytes(2, "issuer", maximum: Limits.certificateBytesMaximum)
         tombstone = try fields.bytes(3, "tombstone", maximum: Limits.tombstoneBytesMaximum)
-        instanceFolder = try fields.text(4, "instance directory", maximum: Limits.pathBytesMaximum)
+        instanceDirectory = try fields.text(4, "instance directory", maximum: Limits.pathBytesMaximum)
         launcherProcessID = try fields.integer(5, "process id")
     }
 }
@@ -260,7 +260,7 @@ extension NodeMessage {
                     + (seenAt.map { [.bytes($0.packed)] } ?? [])
             case .renewal(let request): [.unsigned(36), .bytes(request)]
             case .renewed(let certificate): [.unsigned(37), .bytes(certificate)]
-            case .news(let message): [.unsigned(48)] + message.items
+            case .overlay(let message): [.unsigned(48)] + message.items
             case .manager(let statement): [.unsigned(50), .bytes(statement)]
             case .trust(let sequence): [.unsigned(51), .unsigned(sequence)]
             case .clock(let time): [.unsigned(90), time.item]
@@ -309,7 +309,7 @@ extension NodeMessage {
         case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
         case 32...37: self = try NodeMessage.ofHosts(kind, fields)
         case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
-        case 48: self = .news(try OverlayMessage(fields.elements))
+        case 48: self = .overlay(try OverlayMessage(fields.elements))
         case 50:
             self = .manager(
                 statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))

@@ -8,7 +8,7 @@ package enum ReachMessage: Hashable, Sendable {
     /// On its way to a callee.
     case request(CallRoute)
     /// To the callee: a request, and where the host is whose issuer signed for the caller.
-    case requested(sealed: [UInt8], issuerKeyID: [UInt8], places: [Endpoint])
+    case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
     /// Between nodes: "take calls for these, and let me know of each"; in the place of all before, or besides them.
     case relayMe([RelayedCallee], isAll: Bool)
     /// And the answer.
@@ -52,7 +52,9 @@ package struct RelayedCallee: Hashable, Sendable {
     package var instance: InstanceID
 
     package init(topic: TopicID, tagKey: [UInt8], instance: InstanceID) {
-        (self.topic, self.tagKey, self.instance) = (topic, tagKey, instance)
+        self.topic = topic
+        self.tagKey = tagKey
+        self.instance = instance
     }
 }
 
@@ -79,8 +81,8 @@ extension ReachMessage {
     var items: [CBOR] {
         switch self {
         case .request(let route): return [.unsigned(38)] + route.items
-        case .requested(let sealed, let issuer, let places):
-            return [.unsigned(39), .bytes(sealed), .bytes(issuer), .byteStrings(places.map(\.packed))]
+        case .requested(let sealed, let issuer, let endpoints):
+            return [.unsigned(39), .bytes(sealed), .bytes(issuer), .byteStrings(endpoints.map(\.packed))]
         case .relayMe(let callees, let isAll):
             let list = callees.prefix(Limits.relayedCalleesInMessage).map { callee in
                 CBOR.array([
@@ -91,10 +93,10 @@ extension ReachMessage {
         case .relays(let isWilling): return [.unsigned(41), .bool(isWilling)]
         case .waits(let number, let callee):
             return [.unsigned(42), .bytes(number.bytes), .bytes(callee.bytes)]
-        case .fetch(let number, let places):
-            return [.unsigned(43), .bytes(number.bytes), .byteStrings(places.map(\.packed))]
-        case .detours(let places, let isOpen):
-            return [.unsigned(44), .byteStrings(places.map(\.packed)), .bool(isOpen)]
+        case .fetch(let number, let endpoints):
+            return [.unsigned(43), .bytes(number.bytes), .byteStrings(endpoints.map(\.packed))]
+        case .detours(let endpoints, let isOpen):
+            return [.unsigned(44), .byteStrings(endpoints.map(\.packed)), .bool(isOpen)]
         }
     }
 
@@ -105,7 +107,7 @@ extension ReachMessage {
             self = .requested(
                 sealed: try fields.bytes(0, "sealed request", maximum: Limits.callRequestBytesMaximum),
                 issuerKeyID: try fields.bytes(1, "issuer", count: 16),
-                places: try fields.endpoints(2))
+                endpoints: try fields.endpoints(2))
         case 40:
             let callees = try fields.array(1, "callees", atMost: Limits.relayedCalleesInMessage)
             self = try .relayMe(callees.map(RelayedCallee.init), isAll: fields.bool(0, "completeness"))

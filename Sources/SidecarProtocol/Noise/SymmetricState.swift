@@ -11,7 +11,8 @@ struct SymmetricState {
 
     /// InitializeSymmetric.
     init(protocolName: String, cipher: NoiseCipher, hash: any NoiseHash.Type) {
-        (self.cipher, self.hash) = (cipher, hash)
+        self.cipher = cipher
+        self.hash = hash
         let name = Array(protocolName.utf8)
         handshakeHash =
             name.count <= hash.hashByteCount

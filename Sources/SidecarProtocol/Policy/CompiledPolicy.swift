@@ -90,14 +90,14 @@ package struct CompiledPolicy: Sendable {
             holds(window.contains(time.clock), window.contains(time.steady))
         }
         if let index = rules.first(question, in: document.rules, holdsAt: isOpen) {
-            return document.rules[index].place(index)
+            return document.rules[index].location(index)
         }
         for other in question.beside {
             if let rule = first(of: rules, channelRules, other, holds, time) { return rule }
         }
         guard question.channel != nil, !channelRules.isEmpty else { return nil }
         return channelRules.first(question, in: document.channelRules, holdsAt: isOpen)
-            .map { document.channelRules[$0].place($0) }
+            .map { document.channelRules[$0].location($0) }
     }
 
     /// Why somebody may have no flow, and no session, at all; nil where he may.
@@ -175,7 +175,8 @@ private struct PolicyBoundaries: Sendable {
     }
 
     private func nextMoment(after time: WallTime) -> WallTime? {
-        var (low, high) = (0, moments.count)
+        var low = 0
+        var high = moments.count
         while low < high {
             let middle = (low + high) / 2
             if moments[middle] <= time { low = middle + 1 } else { high = middle }

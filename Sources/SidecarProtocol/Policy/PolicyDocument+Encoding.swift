@@ -53,7 +53,8 @@ extension PolicyDocument {
                 later: [Key.splits, Key.channelRules, Key.internet, Key.ledger])
         } catch { throw PolicyError(error) }
         try self.init(fields: read.known)
-        (version, unknown) = (read.version, read.unknown)
+        version = read.version
+        unknown = read.unknown
         discovery = read.known.isTrue(Key.internet) ? .internet : .configs
         let encodedRules = try PolicyDocument.rules(read.known, Key.rules)
         let channelRules = try PolicyDocument.rules(read.known, Key.channelRules)

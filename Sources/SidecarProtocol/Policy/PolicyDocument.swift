@@ -93,7 +93,7 @@ extension PolicyDocument {
     }
 }
 
-/// An end of everything that a certificate was good for, for ever.
+/// An end of everything that a certificate was good for, permanently.
 package struct PolicyRevocation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable, CustomStringConvertible {
         case identity(WorkloadName)

@@ -61,7 +61,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     }
 
     /// What somebody is told who has just come.
-    package var greeting: [PolicyMessage] {
+    package var openingMessages: [PolicyMessage] {
         store.current == nil ? [] : store.heads.map { .head($0) } + beacons
     }
 
@@ -191,8 +191,8 @@ extension PolicyExchange {
             let next = offers.first(where: { $0.head.epoch == newest })
         else { return [] }
         transfer = Transfer(
-            peer: next.peer, head: next.head, answerDue: now + Limits.policyRequestSpan,
-            end: now + Limits.policyTransferSpan)
+            peer: next.peer, head: next.head, answerDue: now + Limits.policyRequestDuration,
+            end: now + Limits.policyTransferDuration)
         return [.send(next.peer, .request(next.head, offset: 0))]
     }
 
@@ -209,7 +209,7 @@ extension PolicyExchange {
         guard count < Int(part.total) else { return complete(at: now.monotonic, bundle: bundle) }
         guard running.partsLeft == 1 else { return [] }
         transfer?.partsLeft = Limits.policyPartsOfRequest
-        transfer?.answerDue = now.monotonic + Limits.policyRequestSpan
+        transfer?.answerDue = now.monotonic + Limits.policyRequestDuration
         return [.send(peer, .request(part.head, offset: UInt32(count)))]
     }
 
@@ -249,7 +249,11 @@ extension PolicyExchange {
     ) -> [Event] {
         let endings = store.endings
         defer {
-            if store.endings != endings { (offers, passedOffers, refused) = (offers + passedOffers, [], []) }
+            if store.endings != endings {
+                offers = offers + passedOffers
+                passedOffers = []
+                refused = []
+            }
         }
         do {
             switch try store.take(policy, bundle: bundle) {

@@ -91,10 +91,11 @@ package struct PolicyInForce: Sendable {
         for policy in policies {
             for clock in [time.clock, time.steady] {
                 guard let boundary = policy.boundary(after: clock) else { continue }
-                let (span, isOver) = boundary.milliseconds.subtractingReportingOverflow(clock.milliseconds)
+                let (duration, isOver) = boundary.milliseconds.subtractingReportingOverflow(
+                    clock.milliseconds)
                 // Farther than a year: the timer is set again by then.
                 let wait =
-                    isOver ? Limits.policyTimerMaximum : .milliseconds(UInt64(max(0, min(span, 1 << 35))))
+                    isOver ? Limits.policyTimerMaximum : .milliseconds(UInt64(max(0, min(duration, 1 << 35))))
                 next.append(now.monotonic + min(wait, Limits.policyTimerMaximum))
             }
         }
@@ -104,5 +105,5 @@ package struct PolicyInForce: Sendable {
 }
 
 extension Limits {
-    static let policyTimerMaximum = MonotonicTime.Span.seconds(86_400)
+    static let policyTimerMaximum = MonotonicTime.Duration.seconds(86_400)
 }

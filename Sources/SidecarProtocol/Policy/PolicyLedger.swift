@@ -88,7 +88,8 @@ extension PolicyDocument {
     /// signed last. Nil where there are none.
     package static func joined(_ policies: [SignedPolicy]) -> PolicyDocument? {
         let ordered = policies.standing.sorted { left, right in
-            let (one, other) = (left.document, right.document)
+            let one = left.document
+            let other = right.document
             guard one.rulesSince == other.rulesSince else { return one.rulesSince > other.rulesSince }
             guard one.epoch == other.epoch else { return one.epoch > other.epoch }
             return right.head.hash.lexicographicallyPrecedes(left.head.hash)
@@ -99,7 +100,8 @@ extension PolicyDocument {
         for policy in ordered {
             turns.merge(policy.document.turns) { $0.count >= $1.count ? $0 : $1 }
         }
-        (joined.revocations, joined.locks) = ([], [])
+        joined.revocations = []
+        joined.locks = []
         var named: Set<[UInt8]> = []
         func stands(_ id: [UInt8]) -> Bool {
             (turns[id]?.count ?? 0) % 2 == 1 && named.insert(id).inserted

@@ -82,8 +82,8 @@ extension Limits {
     /// Parts that answer one request.
     package static let policyPartsOfRequest = 8
     /// How long the answer to a request may take, and a whole policy.
-    package static let policyRequestSpan = MonotonicTime.Span.seconds(2)
-    package static let policyTransferSpan = MonotonicTime.Span.seconds(20)
+    package static let policyRequestDuration = MonotonicTime.Duration.seconds(2)
+    package static let policyTransferDuration = MonotonicTime.Duration.seconds(20)
     /// Heads that were refused, and aren't asked for again.
     package static let policyRefusedMaximum = 16
 }

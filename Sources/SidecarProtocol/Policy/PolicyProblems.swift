@@ -23,23 +23,23 @@ package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {
 
     package var kind: Kind
     /// `allow[2] "web"`, `locks[0]`.
-    package var place: String
+    package var location: String
 
-    package init(_ kind: Kind, in place: String) {
+    package init(_ kind: Kind, in location: String) {
         self.kind = kind
-        self.place = place
+        self.location = location
     }
 
     package var description: String {
         switch kind {
         case .emptyList(let list):
-            "\(place) can never match: its \(list) name nothing; leave them out for any"
-        case .emptyWindow: "\(place) can never match: its window ends before it begins"
-        case .alreadyOver: "\(place) can never match: it was over when the policy was issued"
-        case .duplicate(let other): "\(place) says the same as rule \(other): remove one"
+            "\(location) can never match: its \(list) name nothing; leave them out for any"
+        case .emptyWindow: "\(location) can never match: its window ends before it begins"
+        case .alreadyOver: "\(location) can never match: it was over when the policy was issued"
+        case .duplicate(let other): "\(location) says the same as rule \(other): remove one"
         case .covered(let other):
-            "\(place) can never allow anything: the deny rule \(other) covers all of it, and deny wins"
-        case .impossible(let field): "\(place) has an impossible \(field)"
+            "\(location) can never allow anything: the deny rule \(other) covers all of it, and deny wins"
+        case .impossible(let field): "\(location) has an impossible \(field)"
         }
     }
 }
@@ -51,7 +51,7 @@ extension PolicyDocument {
         for rules in [rules, channelRules] {
             for (index, rule) in rules.enumerated() {
                 for kind in rule.problems(issuedAt: issuedAt) {
-                    problems.append(PolicyProblem(kind, in: rule.place(index)))
+                    problems.append(PolicyProblem(kind, in: rule.location(index)))
                 }
             }
         }
@@ -70,7 +70,7 @@ extension PolicyDocument {
         for (index, rule) in rules.enumerated() {
             let conditions = SHA256.hash(rule.ordered.conditions.item.encoded())
             if let other = first[conditions] {
-                problems.append(PolicyProblem(.duplicate(of: other), in: rule.place(index)))
+                problems.append(PolicyProblem(.duplicate(of: other), in: rule.location(index)))
             } else {
                 first[conditions] = index
             }
@@ -84,7 +84,7 @@ extension PolicyDocument {
         var problems: [PolicyProblem] = []
         for (index, rule) in rules.enumerated() where rule.action == .allow {
             if let deny = denies.first(covering: rule, in: rules) {
-                problems.append(PolicyProblem(.covered(by: deny), in: rule.place(index)))
+                problems.append(PolicyProblem(.covered(by: deny), in: rule.location(index)))
             }
         }
         return problems
@@ -93,7 +93,7 @@ extension PolicyDocument {
 
 extension PolicyRule {
     /// As decisions and problems name it: `deny[3] "no-batch"`, by its place among all rules.
-    func place(_ index: Int) -> String {
+    func location(_ index: Int) -> String {
         "\(channels == nil ? "" : "channels ")\(action.name)[\(index)] \"\(name)\""
     }
 
@@ -131,7 +131,7 @@ extension PolicyRule {
     }
 
     /// Whether this rule matches every flow that `other` matches, at every time. Of versions, only equal texts count: a
-    /// policy that is in force has to stay one that can be signed anew.
+    /// policy that is in force has to stay one that can be signed again.
     func covers(_ other: PolicyRule) -> Bool {
         guard from.covers(other.from), to.covers(other.to), window.covers(other.window),
             self.protocol == nil || self.protocol == other.protocol

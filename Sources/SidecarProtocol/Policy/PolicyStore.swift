@@ -40,7 +40,8 @@ package struct PolicyStore: Sendable {
 
     /// - Parameter keepsReplaced: nodes do; sidecars get such policies from them again.
     package init(domain: TrustDomainID, keepsReplaced: Bool = false) {
-        (self.domain, self.keepsReplaced) = (domain, keepsReplaced)
+        self.domain = domain
+        self.keepsReplaced = keepsReplaced
     }
 
     package var current: SignedPolicy? { policies.first }
@@ -63,7 +64,7 @@ package struct PolicyStore: Sendable {
 
     package func policy(of head: PolicyHead) -> SignedPolicy? { policies.first { $0.head == head } }
 
-    /// Whether a policy with this head would be news. One that settles a conflict has a higher epoch.
+    /// Whether a policy with this head would be new. One that settles a conflict has a higher epoch.
     package func wants(_ head: PolicyHead) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
@@ -127,7 +128,8 @@ package struct PolicyStore: Sendable {
     }
 
     private mutating func restoreReplaced() {
-        (outdated, endings) = ([], endings + 1)
+        outdated = []
+        endings = endings + 1
         for policy in replaced.reversed() where self.policy(of: policy.head) == nil && !isCovered(policy) {
             guard policies.standing.allSatisfy({ $0.revokedKey(of: policy) == nil }) else { continue }
             try? insert(policy)

@@ -1,4 +1,4 @@
-// What comes in from outside the mesh, and by which rule: a value that the sidecar's door decides by on a thread of
+// What comes in from outside the mesh, and by which rule: a value that the sidecar's port proxy decides by on a thread of
 // its own, for each connection and again whenever it changes.
 
 import Identity
@@ -95,14 +95,14 @@ package struct PortProxyReport: Hashable, Sendable {
 }
 
 extension PolicyQuestion {
-    /// About a flow inside the mesh. A flow from a gateway, or from the callee's own door, comes from outside, too.
+    /// About a flow inside the mesh. A flow from a gateway, or from the callee's own port proxy, comes from outside, too.
     package static func flow(from: PolicySubject, to: PolicySubject, _ port: ServicePort) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
         guard from.workload.isOfMesh, let outside = PolicySubject.outside else { return question }
-        let door = to.workload.door
+        let portRelay = to.workload.portRelay
         let others =
             from.workload == .gateway
-            ? [outside, PolicySubject(door)] : from.workload == door ? [outside] : []
+            ? [outside, PolicySubject(portRelay)] : from.workload == portRelay ? [outside] : []
         question.beside = others.map { PolicyQuestion(from: $0, to: to, port: port) }
         return question
     }
@@ -117,9 +117,9 @@ extension PolicyQuestion {
         guard let way = configuration.way(of: publication) else { return entry }
         var question = PolicyQuestion(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
-        // Rules that name a door hold for the gateway that has taken its place.
-        let door = PolicyQuestion(from: outside, to: PolicySubject(way.callee.door), port: port)
-        question.beside = [own.workload == .gateway ? door : entry]
+        // Rules that name a port proxy hold for the gateway that has taken its place.
+        let portRelay = PolicyQuestion(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
+        question.beside = [own.workload == .gateway ? portRelay : entry]
         return question
     }
 }

@@ -87,7 +87,8 @@ extension TrustBundle {
     /// Nor is one refused for coming from the future: a clock that was set back must not keep a revocation
     /// out.
     package func verify(_ policy: SignedPolicy) throws(PolicyError) {
-        let (document, certificate) = (policy.document, policy.certificate)
+        let document = policy.document
+        let certificate = policy.certificate
         guard document.trustDomain == id else { throw .wrongDomain(document.trustDomain, expected: id) }
         guard certificate.kind == .policy, certificate.trustDomain == trustDomain else {
             throw .wrongCertificate

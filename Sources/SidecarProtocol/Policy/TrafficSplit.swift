@@ -47,7 +47,7 @@ package struct VersionShares: Sendable {
     }
 
     /// Whose share a version belongs to: the longest that covers it.
-    package func place(of version: VersionPrefix?) -> Int? {
+    package func position(of version: VersionPrefix?) -> Int? {
         guard let version else { return nil }
         return versions.indices.filter { versions[$0].covers(version) }
             .max { versions[$0].label.utf8.count < versions[$1].label.utf8.count }

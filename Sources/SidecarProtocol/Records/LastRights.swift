@@ -6,10 +6,12 @@ extension WorkloadConfiguration {
     /// Without commands, variables and files, which may hold secrets.
     package var rights: WorkloadConfiguration {
         var rights = WorkloadConfiguration(workload: workload)
-        (rights.isNamed, rights.version) = (isNamed, version)
-        (rights.calls, rights.egress, rights.publishes, rights.subscribes) = (
-            calls, egress, publishes, subscribes
-        )
+        rights.isNamed = isNamed
+        rights.version = version
+        rights.calls = calls
+        rights.egress = egress
+        rights.publishes = publishes
+        rights.subscribes = subscribes
         return rights
     }
 }

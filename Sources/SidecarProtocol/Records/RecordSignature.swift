@@ -97,7 +97,7 @@ package struct RecordSigner: Sendable {
     /// When a line has waited long enough for its signature; nil where none waits.
     package var deadline: MonotonicTime? {
         guard key != nil else { return nil }
-        return unsignedSince.map { $0 + Limits.recordSignatureSpan }
+        return unsignedSince.map { $0 + Limits.recordSignatureInterval }
     }
 
     package var hasUnsigned: Bool { key != nil && unsignedLines > 0 }
@@ -113,7 +113,9 @@ package struct RecordSigner: Sendable {
         _ mark: RecordSignature.Mark, chain: [UInt8], at now: Now
     ) -> (statement: RecordSignature, signature: [UInt8])? {
         guard let key else { return nil }
-        (hasBegun, unsignedLines, unsignedSince) = (true, 0, nil)
+        hasBegun = true
+        unsignedLines = 0
+        unsignedSince = nil
         let statement = RecordSignature(
             mark: mark, instance: instance, incarnation: incarnation, time: now.wall, chain: chain)
         return (statement, statement.signature(by: key))
@@ -124,5 +126,5 @@ extension Limits {
     /// Lines between two signatures.
     package static let recordSignatureLines = 64
     /// How long a line of records waits for its signature.
-    package static let recordSignatureSpan = MonotonicTime.Span.seconds(60)
+    package static let recordSignatureInterval = MonotonicTime.Duration.seconds(60)
 }

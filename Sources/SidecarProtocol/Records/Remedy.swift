@@ -187,7 +187,7 @@ extension FlowRecord {
     }
 
     /// For the person who started the workload; nil for what others were refused here.
-    package var complaint: String? {
+    package var refusalMessage: String? {
         guard direction == .outbound, event == .denied, let attempt else { return nil }
         return "refused \(attempt.name): \(rule)" + (remedy.map { "; \($0)" } ?? "")
     }

@@ -5,7 +5,7 @@ import Primitives
 ///
 /// A recorded flight has a right tag, and so would cost the Diffie-Hellmans that the tag is there to save, as
 /// often as somebody sends it again. An honest caller has a new ephemeral key each time, and never repeats one.
-/// Only flights with a right tag are remembered, so that a stranger can't fill the memory.
+/// Only flights with a right tag are remembered, so that an unauthenticated peer can't fill the memory.
 struct AnsweredFlights {
     /// A keyed hash of the whole flight: as good as the flight itself.
     private typealias Tag = FirstFlight.Tag

@@ -5,7 +5,7 @@ package struct DialTarget: Hashable, Sendable {
     package var endpoints: [Endpoint]
     /// Tried once the others have had so much time, or at once where they have failed and nothing else is awaited.
     package var relays: [Endpoint] = []
-    package var relayTimeout = MonotonicTime.Span.seconds(0)
+    package var relayTimeout = MonotonicTime.Duration.seconds(0)
     /// Somebody may connect instead.
     package var awaitsCall = false
     package var staticKey: X25519PublicKey

@@ -1,12 +1,12 @@
-// Who may be connected without having proved anything: a listener's defence against strangers.
+// Who may be connected without having proved anything: a listener's defence against unauthenticated peers.
 //
 // Theory of operation
 //
-//   accepted ──▶ silent ──▶ greeted ──▶ (established: `leave`)
+//   accepted ──▶ silent ──▶ handshaking ──▶ (established: `leave`)
 //
 //   A connection is silent until its first flight has come, with a tag that only members of the domain can
 //   make: an honest peer sends it in its first packet, so that it is silent for one turn of the event loop or,
-//   where a packet is lost, for a retransmission. What a stranger can hold is therefore the silent slots
+//   where a packet is lost, for a retransmission. What an unauthenticated peer can hold is therefore the silent slots
 //   alone, and it never finds them full: the newest comes in, and the oldest goes. A source beyond its own
 //   share loses its own oldest; where all slots are taken, the source with the most of them does. So
 //   somebody with one address pushes out only themselves, and somebody with many pushes out those with
@@ -16,7 +16,7 @@
 //   own addresses have neither a rate nor a share: all of its sidecars have them, and may be slow to say
 //   something when many start at once.
 //
-//   A greeted connection has the handshake's time, `Limits.handshakeSpan`; when their slots are full, the
+//   A handshaking connection has the handshake's time, `Limits.handshakeTimeout`; when their slots are full, the
 //   oldest of them goes.
 
 import Identity
@@ -34,9 +34,12 @@ package struct ConnectionSource: Hashable, Sendable {
         let mapped = address.high == 0 && address.low >> 32 == 0xFFFF
         let v4 = address.v4 ?? (mapped ? UInt32(truncatingIfNeeded: address.low) : nil)
         if let v4 {
-            (number, isIPv4, isLoopback) = (UInt64(v4), true, v4 >> 24 == 127)
+            number = UInt64(v4)
+            isIPv4 = true
+            isLoopback = v4 >> 24 == 127
         } else {
-            (number, isIPv4) = (address.high, false)
+            number = address.high
+            isIPv4 = false
             isLoopback = address.high == 0 && address.low == 1
         }
     }
@@ -61,15 +64,15 @@ package struct HandshakeSlots<Connection: Hashable> {
     private var silent: [Slot] = []
     /// How many of them each source has; none has 0.
     private var shares: [ConnectionSource: Int] = [:]
-    private var greeted: [Connection] = []
-    private var rates: [ConnectionSource: Allowance] = [:]
+    private var handshaking: [Connection] = []
+    private var rates: [ConnectionSource: TokenBucket] = [:]
     /// When those were last forgotten that are at rest.
     private var sweptAt: MonotonicTime?
 
     package init(capacity: HandshakeCapacity = HandshakeCapacity()) { self.capacity = capacity }
 
     package var silentCount: Int { silent.count }
-    package var greetedCount: Int { greeted.count }
+    package var handshakingCount: Int { handshaking.count }
 
     /// A connection was accepted.
     package mutating func enter(
@@ -100,7 +103,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     /// Its first flight has come, and its tag is right.
     ///
     /// - Returns: the one that has to go.
-    package mutating func greet(_ connection: Connection) -> Connection? {
+    package mutating func beginHandshake(_ connection: Connection) -> Connection? {
         guard let index = silent.firstIndex(where: { $0.connection == connection }) else { return nil }
         return admit(removeSilent(at: index).connection)
     }
@@ -109,14 +112,14 @@ package struct HandshakeSlots<Connection: Hashable> {
     ///
     /// - Returns: the one that has to go.
     package mutating func admit(_ connection: Connection) -> Connection? {
-        greeted.append(connection)
-        return greeted.count > capacity.greeted ? greeted.removeFirst() : nil
+        handshaking.append(connection)
+        return handshaking.count > capacity.handshaking ? handshaking.removeFirst() : nil
     }
 
     /// - Returns: those that have said nothing for a handshake's time; they have no slot any longer.
     package mutating func expire(at now: MonotonicTime) -> [Connection] {
         var expired: [Connection] = []
-        while let oldest = silent.first, now - oldest.since >= Limits.handshakeSpan {
+        while let oldest = silent.first, now - oldest.since >= Limits.handshakeTimeout {
             expired.append(removeSilent(at: 0).connection)
         }
         return expired
@@ -124,7 +127,10 @@ package struct HandshakeSlots<Connection: Hashable> {
 
     /// Takes all silent connections out.
     package mutating func leaveAll() -> [Connection] {
-        defer { (silent, shares) = ([], [:]) }
+        defer {
+            silent = []
+            shares = [:]
+        }
         return silent.map(\.connection)
     }
 
@@ -135,8 +141,8 @@ package struct HandshakeSlots<Connection: Hashable> {
     package mutating func leave(_ connection: Connection) -> Bool {
         if let index = silent.firstIndex(where: { $0.connection == connection }) {
             _ = removeSilent(at: index)
-        } else if let index = greeted.firstIndex(of: connection) {
-            greeted.remove(at: index)
+        } else if let index = handshaking.firstIndex(of: connection) {
+            handshaking.remove(at: index)
         } else {
             return false
         }
@@ -169,11 +175,11 @@ package struct HandshakeSlots<Connection: Hashable> {
             // So many sources at once are no single one's flood; the slots' own limits hold.
             guard rates.count < capacity.sources else { return true }
         }
-        let allowance = Allowance(burst: Limits.handshakesBurst, perSecond: Limits.handshakesPerSecond)
+        let allowance = TokenBucket(burst: Limits.handshakesBurst, perSecond: Limits.handshakesPerSecond)
         return rates[source, default: allowance].take(at: now)
     }
 
-    /// Not for each of many strangers: all rates are looked at.
+    /// Not for each of many unauthenticated peers: all rates are looked at.
     private mutating func sweep(at now: MonotonicTime) {
         if let sweptAt, now - sweptAt < .milliseconds(100) { return }
         sweptAt = now
@@ -185,7 +191,7 @@ package struct HandshakeSlots<Connection: Hashable> {
 package struct HandshakeCapacity: Hashable, Sendable {
     package var silent = Limits.silentConnectionsMaximum
     package var silentOfOneSource = Limits.silentConnectionsOfOneSourceMaximum
-    package var greeted = Limits.handshakesMaximum
+    package var handshaking = Limits.handshakesMaximum
     package var sources = Limits.handshakeSourcesMaximum
 
     package init() {}

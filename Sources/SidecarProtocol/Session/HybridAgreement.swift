@@ -22,7 +22,8 @@ package struct HybridAgreement {
     ///   - library: called only once a peer has shown that it knows our key, or has offered its own.
     ///   - makeSeed: so many fresh random bytes.
     package init(library: @escaping () -> MLKEM?, makeSeed: @escaping (Int) -> SecretBytes) {
-        (self.library, self.makeSeed) = (library, makeSeed)
+        self.library = library
+        self.makeSeed = makeSeed
     }
 
     /// Puts the responder's key into its proof.

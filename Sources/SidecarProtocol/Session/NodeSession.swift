@@ -17,8 +17,8 @@
 //   records. A record is one NodeMessage, sealed; an empty one says only that its sender lives.
 //
 //   The session does no I/O. Its owner hands it bytes as they come, takes `takeOutput` to the wire, and
-//   calls `passTime` at `nextDeadline`. It ends by an error, always: after `Limits.rekeySpan`, or when
-//   the peer's certificate ends, it ends too, and the dialling side dials anew under new keys.
+//   calls `passTime` at `nextDeadline`. It ends by an error, always: after `Limits.rekeyInterval`, or when
+//   the peer's certificate ends, it ends too, and the dialling side dials again under new keys.
 
 import Identity
 import Primitives
@@ -53,7 +53,7 @@ package struct NodeSession {
     private var lastHeard: MonotonicTime
     private var end: MonotonicTime?
     /// Of records: a store full of announcements at once, and then a steady few.
-    private var allowance = Allowance(
+    private var allowance = TokenBucket(
         burst: Limits.nodeRecordsBurst, perSecond: Limits.nodeRecordsPerSecond)
 
     /// The dialling side. The first flight waits in the output at once.
@@ -87,8 +87,11 @@ package struct NodeSession {
     private init(
         _ credential: Credential, _ makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) {
-        (self.credential, self.makeEphemeral) = (credential, makeEphemeral)
-        (start, lastSent, lastHeard) = (now.monotonic, now.monotonic, now.monotonic)
+        self.credential = credential
+        self.makeEphemeral = makeEphemeral
+        start = now.monotonic
+        lastSent = now.monotonic
+        lastHeard = now.monotonic
         phase = .awaitingFirstFlight
     }
 
@@ -216,9 +219,9 @@ package struct NodeSession {
 
     package var nextDeadline: MonotonicTime? {
         switch phase {
-        case .awaitingFirstFlight, .awaitingMessage2, .awaitingMessage3: start + Limits.handshakeSpan
+        case .awaitingFirstFlight, .awaitingMessage2, .awaitingMessage3: start + Limits.handshakeTimeout
         case .established:
-            min(lastSent + Limits.pingSpan, lastHeard + Limits.silenceSpan, end ?? lastHeard)
+            min(lastSent + Limits.pingDuration, lastHeard + Limits.silenceTimeout, end ?? lastHeard)
         case .failed: nil
         }
     }
@@ -228,11 +231,11 @@ package struct NodeSession {
         do throws(SessionError) {
             switch phase {
             case .awaitingFirstFlight, .awaitingMessage2, .awaitingMessage3:
-                if start + Limits.handshakeSpan <= time { throw SessionError.handshakeTimeout }
+                if start + Limits.handshakeTimeout <= time { throw SessionError.handshakeTimeout }
             case .established:
                 if let end, end <= time { throw SessionError.over }
-                if lastHeard + Limits.silenceSpan <= time { throw SessionError.silence }
-                if lastSent + Limits.pingSpan <= time { try seal([], at: now) }
+                if lastHeard + Limits.silenceTimeout <= time { throw SessionError.silence }
+                if lastSent + Limits.pingDuration <= time { try seal([], at: now) }
             case .failed: break
             }
         } catch {
@@ -243,7 +246,9 @@ package struct NodeSession {
 
     private mutating func fail() {
         phase = .failed
-        (input, output, transport) = ([], [], nil)
+        input = []
+        output = []
+        transport = nil
     }
 }
 
@@ -322,12 +327,13 @@ extension NodeSession {
         _ state: HandshakeState, _ verified: VerifiedIdentity, at now: Now
     ) {
         transport = state.split()
-        (peer, peerIssuer) = (verified.certificate, verified.chain.issuer)
+        peer = verified.certificate
+        peerIssuer = verified.chain.issuer
         phase = .established
         lastHeard = now.monotonic
         // Its end may lie millennia ahead: the hour is shorter, and no number runs over.
         let last = verified.validUntil + Limits.peerClockSkew
-        let hour = now.wall + Limits.rekeySpan
+        let hour = now.wall + Limits.rekeyInterval
         let life = max(min(last, hour).milliseconds, now.wall.milliseconds) &- now.wall.milliseconds
         end = now.monotonic + .milliseconds(UInt64(life))
     }

@@ -18,7 +18,8 @@ struct PeerProof {
     var time: WallTime?
 
     init(_ credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers = []) {
-        (self.versions, self.ciphers) = (versions, ciphers)
+        self.versions = versions
+        self.ciphers = ciphers
         certificate = credential.certificate.encoded
         issuer = credential.chain.first?.encoded ?? []
     }

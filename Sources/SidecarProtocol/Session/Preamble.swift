@@ -15,8 +15,8 @@
 //
 // The first 56 bytes are the handshake's prologue: who changes one of them makes the first message that
 // is sealed unreadable. The tag is a keyed BLAKE2b over everything before it. Its key comes from the
-// responder's static key (XK), from the domain's discovery key (XX, none) or from an invitation's code (NNpsk0), so a
-// stranger who scans ports, or floods them with first messages, costs one hash and gets no answer.
+// responder's static key (XK), from the domain's discovery key (XX, none) or from an invitation's code (NNpsk0), so an
+// unauthenticated peer who scans ports, or floods them with first messages, costs one hash and gets no answer.
 
 import Identity
 import Primitives

@@ -13,15 +13,15 @@ struct SessionClocks {
     /// The ping that waits for its answer.
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
-    private(set) var roundTrip: MonotonicTime.Span?
+    private(set) var roundTrip: MonotonicTime.Duration?
     /// The shortest one under these keys and the former ones: the path's time when nothing waits in its queues.
-    private(set) var shortestRoundTrip: MonotonicTime.Span?
-    private var shortestSinceRekey: MonotonicTime.Span?
+    private(set) var shortestRoundTrip: MonotonicTime.Duration?
+    private var shortestSinceRekey: MonotonicTime.Duration?
 
     init(start: MonotonicTime, isInitiator: Bool) {
         self.isInitiator = isInitiator
         lastHeard = start
-        handshakeDeadline = start + Limits.handshakeSpan
+        handshakeDeadline = start + Limits.handshakeTimeout
     }
 
     mutating func established(at now: MonotonicTime) {
@@ -31,7 +31,7 @@ struct SessionClocks {
 
     /// By either side.
     mutating func rekeyBegan(at now: MonotonicTime) {
-        handshakeDeadline = now + Limits.silenceSpan
+        handshakeDeadline = now + Limits.silenceTimeout
         rekeyDue = nil
     }
 
@@ -41,13 +41,13 @@ struct SessionClocks {
         shortestRoundTrip = shortestSinceRekey ?? shortestRoundTrip
         shortestSinceRekey = nil
         handshakeDeadline = nil
-        rekeyDue = now + Limits.rekeySpan + (isInitiator ? .seconds(0) : .seconds(60))
+        rekeyDue = now + Limits.rekeyInterval + (isInitiator ? .seconds(0) : .seconds(60))
     }
 
     mutating func heard(at now: MonotonicTime) { lastHeard = now }
 
     mutating func nextPing(at now: MonotonicTime) -> UInt64 {
-        pingDue = now + Limits.pingSpan
+        pingDue = now + Limits.pingDuration
         pingCount &+= 1
         if pinged == nil { pinged = (pingCount, now) }
         return pingCount
@@ -61,11 +61,11 @@ struct SessionClocks {
     mutating func answered(_ number: UInt64, at now: MonotonicTime) -> Bool {
         guard let ping = pinged, ping.number == number else { return false }
         pinged = nil
-        let span = now - ping.at
-        roundTrip = span
-        let shortest = min(shortestRoundTrip ?? span, span)
+        let duration = now - ping.at
+        roundTrip = duration
+        let shortest = min(shortestRoundTrip ?? duration, duration)
         shortestRoundTrip = shortest
-        shortestSinceRekey = min(shortestSinceRekey ?? span, span)
+        shortestSinceRekey = min(shortestSinceRekey ?? duration, duration)
         return number == 1
             || number < Self.firstPingsMaximum && Self.doubtfulNanoseconds.contains(shortest.nanoseconds)
     }
@@ -86,7 +86,8 @@ extension Session {
     /// Whether it is time for new keys, by what the present ones have met, and none are on their way.
     private var isKeyWorn: Bool {
         guard case .idle = rekey, nextSend == nil, nextReceive == nil else { return false }
-        let (records, blocks) = (rekeyRecordsMaximum, rekeyBlocksMaximum)
+        let records = rekeyRecordsMaximum
+        let blocks = rekeyBlocksMaximum
         return transport?.send.hasMet(records: records, aesBlocks: blocks) == true
             || transport?.receive.hasMet(records: records, aesBlocks: blocks) == true
     }
@@ -99,7 +100,7 @@ extension Session {
             throw .handshakeTimeout
         }
         guard isEstablished else { return }
-        guard time - clocks.lastHeard < Limits.silenceSpan else {
+        guard time - clocks.lastHeard < Limits.silenceTimeout else {
             phase = .failed
             throw .silence
         }

@@ -26,7 +26,8 @@ extension Session {
     func establish(_ result: HandshakeResult, at now: Now) {
         phase = .established
         transport = result.transport
-        (own, isHybrid) = (result.own, result.isHybrid)
+        own = result.own
+        isHybrid = result.isHybrid
         if let credentials { credential = credentials.current }
         let peer = SessionPeer(
             result.peer.chain, validUntil: result.peer.validUntil, bundle: result.bundle,
@@ -135,7 +136,8 @@ extension Session {
         self.transport = NoiseTransport(
             send: transport.send, receive: transport.receive,
             handshakeHash: result.transport.handshakeHash)
-        (own, isHybrid) = (result.own, result.isHybrid)
+        own = result.own
+        isHybrid = result.isHybrid
         let renewed = SessionPeer(
             result.peer.chain, validUntil: result.peer.validUntil, bundle: result.bundle,
             handshakeHash: peer.handshakeHash, isInitiator: isInitiator)

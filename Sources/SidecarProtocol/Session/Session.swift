@@ -21,7 +21,7 @@
 //   that has none yet is held, bounded, and handed out when it is attached.
 //
 //   Limits: see `Limits`, Sessions. It refuses to split datagrams, to send data before the last
-//   handshake message, and to go on under keys older than `Limits.rekeySpan` plus one handshake.
+//   handshake message, and to go on under keys older than `Limits.rekeyInterval` plus one handshake.
 
 import Identity
 import Primitives
@@ -91,8 +91,11 @@ package final class Session {
         isInitiator = true
         nextLocalStream = 1
         credentials = nil
-        (self.credential, self.versions, self.makeEphemeral) = (credential, versions, makeEphemeral)
-        (self.ciphers, self.hybrid) = (ciphers, hybrid)
+        self.credential = credential
+        self.versions = versions
+        self.makeEphemeral = makeEphemeral
+        self.ciphers = ciphers
+        self.hybrid = hybrid
         clocks = SessionClocks(start: now.monotonic, isInitiator: true)
     }
 
@@ -107,7 +110,9 @@ package final class Session {
         nextLocalStream = 2
         self.credentials = credentials
         credential = credentials.current
-        (self.versions, self.ciphers, self.makeEphemeral) = (versions, ciphers, makeEphemeral)
+        self.versions = versions
+        self.ciphers = ciphers
+        self.makeEphemeral = makeEphemeral
         self.hybrid = hybrid
         clocks = SessionClocks(start: now.monotonic, isInitiator: false)
     }
@@ -129,7 +134,7 @@ package final class Session {
     package func isDatagram(_ id: StreamID) -> Bool? { streams[id.number]?.isDatagram }
 
     /// The newest measurement, nil before the first.
-    package var roundTrip: MonotonicTime.Span? { clocks.roundTrip }
+    package var roundTrip: MonotonicTime.Duration? { clocks.roundTrip }
 
     // MARK: Streams
 

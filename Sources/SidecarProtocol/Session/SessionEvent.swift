@@ -4,7 +4,7 @@ import Identity
 /// says where it lies.
 package enum SessionEvent: Sendable {
     indirect case established(SessionPeer)
-    /// The peer has proved itself anew; keys have changed.
+    /// The peer has proved itself again; keys have changed.
     indirect case renewed(SessionPeer)
     /// Payload that the stream's permit has admitted.
     case data(StreamID, Range<Int>)

@@ -32,8 +32,11 @@ struct HandshakeResult {
         _ state: HandshakeState, _ cipher: NoiseCipher, mixing secret: SecretBytes?, peer: VerifiedIdentity,
         bundle: UInt64, own: Credential
     ) {
-        (transport, isHybrid) = (state.split(mixing: secret).changed(to: cipher), secret != nil)
-        (self.peer, self.bundle, self.own) = (peer, bundle, own)
+        transport = state.split(mixing: secret).changed(to: cipher)
+        isHybrid = secret != nil
+        self.peer = peer
+        self.bundle = bundle
+        self.own = own
     }
 }
 
@@ -58,7 +61,10 @@ struct InitiatorHandshake {
         let preamble = Preamble(
             pattern: .xk, offered: versions, chosen: chosen, domain: credential.bundle.id,
             topic: target.topic)
-        (self.target, self.credential, offered, self.chosen) = (target, credential, versions, chosen)
+        self.target = target
+        self.credential = credential
+        offered = versions
+        self.chosen = chosen
         self.ciphers = ciphers
         state = HandshakeState(
             pattern: .XK, initiator: true, prologue: preamble.encoded, s: credential.staticKey,
@@ -122,7 +128,8 @@ struct ResponderHandshake {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
         guard credentials.isFirst(flight) else { throw .repeatedFirstFlight }
-        (self.credential, self.ciphers) = (credential, ciphers)
+        self.credential = credential
+        self.ciphers = ciphers
         bundle = credentials.current.bundle
         state = HandshakeState(
             pattern: .XK, initiator: false, prologue: preamble.encoded, s: credential.staticKey,

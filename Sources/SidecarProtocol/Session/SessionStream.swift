@@ -53,10 +53,10 @@ package struct HeldPayload {
 ///   Beside other streams a window is at most what the round trip can need, and a larger one shrinks by
 ///   returning less credit.
 struct ReceiveWindow {
-    private static let schedulingDelay = MonotonicTime.Span.milliseconds(2)
+    private static let schedulingDelay = MonotonicTime.Duration.milliseconds(2)
 
     /// Two round trips at a gigabyte a second.
-    private static func sharedMaximum(for roundTrip: MonotonicTime.Span) -> Int {
+    private static func sharedMaximum(for roundTrip: MonotonicTime.Duration) -> Int {
         let bytes = 2 * min(Int(clamping: roundTrip.nanoseconds), Limits.streamWindowMaximumBytes / 2)
         return max(bytes, Limits.streamWindowInitialBytes)
     }
@@ -92,7 +92,7 @@ struct ReceiveWindow {
     ///   - isAlone: no other stream of the session is receiving.
     /// - Returns: the credit to return now, 0 for none yet.
     mutating func take(
-        _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Span?, growthRoom: Int,
+        _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Duration?, growthRoom: Int,
         isAlone: Bool = false
     ) -> Int {
         taken += max(0, min(count, waitingByteCount))
@@ -120,13 +120,16 @@ struct ReceiveWindow {
 
 /// Tells whether one stream has a session's incoming traffic to itself.
 struct StreamArrivals {
-    private static let quiet = MonotonicTime.Span.milliseconds(100)
+    private static let quiet = MonotonicTime.Duration.milliseconds(100)
 
     private var last: StreamID?
     private var since = MonotonicTime(nanoseconds: 0)
 
     mutating func note(_ id: StreamID, at now: MonotonicTime) {
-        if id != last { (last, since) = (id, now) }
+        if id != last {
+            last = id
+            since = now
+        }
     }
 
     func isAlone(_ id: StreamID, at now: MonotonicTime) -> Bool {

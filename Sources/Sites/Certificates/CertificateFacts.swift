@@ -26,7 +26,8 @@ package struct CertificateFacts: Equatable {
         guard fields.count > 3, case let times = inside(fields[3].content).compactMap(CertificateFacts.time),
             times.count == 2
         else { return nil }
-        (begin, end) = (times[0], times[1])
+        begin = times[0]
+        end = times[1]
         let extensions = fields.filter { $0.tag == 0xA3 }.flatMap { inside($0.content) }.flatMap {
             inside($0.content)
         }
@@ -50,7 +51,8 @@ package struct CertificateFacts: Equatable {
 
     /// The elements that follow each other, up to the first damaged one.
     private static func elements(_ bytes: ArraySlice<UInt8>) -> [Element] {
-        var (rest, found) = (bytes, [Element]())
+        var rest = bytes
+        var found = [Element]()
         while let tag = rest.popFirst(), let first = rest.popFirst() {
             let digits = first < 0x80 ? 0 : Int(first & 0x7F)
             guard digits <= min(3, rest.count) else { break }

@@ -17,12 +17,14 @@ package struct CertificateOrder {
 
     /// After each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour.
     private static let pauses = [10, 60, 300, 1_200, 3_600]
-    private static let patienceMilliseconds = 900_000
+    private static let timeoutMilliseconds = 900_000
 
     package init?(_ name: String, in plan: SitePlan) {
         guard let site = plan.byName[name]?.first?.site, case .acme(let directory) = site.issuer(of: name)
         else { return nil }
-        (self.name, self.site, self.directory) = (name, site, directory)
+        self.name = name
+        self.site = site
+        self.directory = directory
     }
 
     /// A hash of all that the outcome depends on. Failures with other settings don't count.
@@ -58,7 +60,7 @@ package struct CertificateOrder {
     func carryOut(_ store: SiteStore) throws {
         do { try store.add([try obtain(account: store[.account]?.key ?? "", store.paths)]) } catch {
             var attempt = SiteRecord(.attempt, name)
-            (attempt.what, attempt.fix) = (Complaint(error).what, Complaint(error).fix)
+            (attempt.what, attempt.fix) = (CommandError(error).what, CommandError(error).fix)
             (attempt.source, attempt.failures) = (settings, (failure(in: store)?.failures ?? 0) + 1)
             attempt.isForced = store.attempt(for: name)?.isForced == true
             try store.add([attempt])
@@ -67,7 +69,7 @@ package struct CertificateOrder {
 
     private func obtain(account: String, _ paths: MeshPaths) throws -> SiteRecord {
         guard let lego = SiteTool.lego.path else { throw SiteTool.lego.missing }
-        let scratch = try ScratchFolder(paths)
+        let scratch = try ScratchDirectory(paths)
         // lego insists on an address; this one is every domain's by RFC 2142.
         let email = site.email.isEmpty ? "hostmaster@" + name.drop { "*.".contains($0) } : site.email
         let server = String(
@@ -85,10 +87,10 @@ package struct CertificateOrder {
         if let roots = site.contents["trust"] {
             setenv("LEGO_CA_CERTIFICATES", try scratch.write(roots, to: "trust"), 1)
         }
-        let deadline = monotonicMilliseconds() + CertificateOrder.patienceMilliseconds
+        let deadline = monotonicMilliseconds() + CertificateOrder.timeoutMilliseconds
         let run = try ToolRun.run(words + ["run"], hasStalled: { monotonicMilliseconds() > deadline })
         guard run.hasSucceeded else {
-            throw complaint(String(decoding: run.output, as: UTF8.self) + run.complaints)
+            throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }
         var record = SiteRecord(.certificate, name)
         let files = entries(of: scratch.path + "/certificates")
@@ -100,7 +102,7 @@ package struct CertificateOrder {
     }
 
     /// By the problem type that the authority has sent (RFC 8555, 6.7).
-    func complaint(_ said: String) -> Complaint {
+    func failure(_ said: String) -> CommandError {
         var line = String(said.split(separator: "\n").last ?? "lego ended without a message")
         // Its time.
         line = String(line.drop { $0.isNumber || "/: ".contains($0) })
@@ -110,30 +112,32 @@ package struct CertificateOrder {
             " (\((behind.isEmpty ? line[...] : behind.drop { $0.isLetter }.drop { " :".contains($0) }).prefix(300)))"
         switch (behind.prefix { $0.isLetter }, site.dns.isEmpty) {
         case ("rateLimited", _):
-            return Complaint(
+            return CommandError(
                 "the authority's limit is reached" + detail, fix: "wait: mesh tries again by itself")
         case ("dns", true):
-            return Complaint("the name has no address in the DNS" + detail, fix: "point it at these hosts")
+            return CommandError("the name has no address in the DNS" + detail, fix: "point it at these hosts")
         case ("connection", true):
-            return Complaint(
+            return CommandError(
                 "port 80 is closed from outside, or the name leads to no host" + detail,
                 fix:
                     "open port 80\(site.httpPort == 80 ? "" : " and lead it to \(site.httpPort)"), or use dns:"
             )
         case ("unauthorized", true), ("incorrectResponse", true), ("tls", true):
-            return Complaint(
+            return CommandError(
                 "the name leads to another server" + detail, fix: "point all its addresses at these hosts")
         case ("caa", _):
-            return Complaint("a CAA record forbids this authority" + detail, fix: "permit it there")
+            return CommandError("a CAA record forbids this authority" + detail, fix: "permit it there")
         case ("rejectedIdentifier", _):
-            return Complaint("the authority doesn't certify this name" + detail, fix: "write authority: own")
+            return CommandError(
+                "the authority doesn't certify this name" + detail, fix: "write authority: own")
         case ("", _):
-            return Complaint(
+            return CommandError(
                 "lego failed" + detail,
                 fix:
                     "check \(site.dns.isEmpty ? "" : "the variables of \(site.dns), and ")that \(directory) is reached and trusted"
             )
-        default: return Complaint("the authority refuses" + detail, fix: "correct that, then mesh site renew")
+        default:
+            return CommandError("the authority refuses" + detail, fix: "correct that, then mesh site renew")
         }
     }
 
@@ -145,7 +149,7 @@ package struct CertificateOrder {
         guard let point = CertificateFacts.block("EC PRIVATE KEY", in: record.key)?.suffix(64),
             point.count == 64
         else {
-            throw Complaint("openssl's key can't be read", fix: "OpenSSL 3 is needed")
+            throw CommandError("openssl's key can't be read", fix: "OpenSSL 3 is needed")
         }
         func text(_ bytes: some Sequence<UInt8>) -> String {
             String(

@@ -18,7 +18,7 @@ package enum OwnAuthority {
     ///
     /// - Parameter former: the root that this one replaces.
     package static func root(replacing former: SiteRecord? = nil, _ paths: MeshPaths) throws -> SiteRecord {
-        let scratch = try ScratchFolder(paths)
+        let scratch = try ScratchDirectory(paths)
         var record = SiteRecord(.authority)
         let age =
             1 << generationShift - UInt64(clamping: WallTime.current().milliseconds) * 1_000
@@ -41,30 +41,30 @@ package enum OwnAuthority {
     static func certificates(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
         -> [SiteRecord]
     {
-        let folder = paths.sitesFolder + "/own"
-        try PrivateFolder.make(folder, in: paths)
+        let directory = paths.sitesDirectory + "/own"
+        try PrivateDirectory.make(directory, in: paths)
         var (found, files) = ([SiteRecord](), Set<String>())
         for start in stride(from: 0, to: names.count, by: namesMaximum) {
             let part = Array(names[start...].prefix(namesMaximum))
             let file = SHA256.hash(Array("\(root.rank) \(part)".utf8)).prefix(12).hex
             files.insert(file)
-            let kept = (try? CBOR(canonical: try FileContent.read("\(folder)/\(file)", atMost: 1 << 20)))
+            let kept = (try? CBOR(canonical: try FileContent.read("\(directory)/\(file)", atMost: 1 << 20)))
                 .flatMap { SiteRecord($0) }
             if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallClock.now()) {
                 found.append(kept)
                 continue
             }
             found.append(try certificate(for: part, by: root, paths))
-            try KeyFiles.replace("\(folder)/\(file)", found[found.count - 1].item.encoded())
+            try KeyFiles.replace("\(directory)/\(file)", found[found.count - 1].item.encoded())
         }
-        for file in entries(of: folder) where !files.contains(file) { unlink("\(folder)/\(file)") }
+        for file in entries(of: directory) where !files.contains(file) { unlink("\(directory)/\(file)") }
         return found
     }
 
     private static func certificate(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
         -> SiteRecord
     {
-        let scratch = try ScratchFolder(paths)
+        let scratch = try ScratchDirectory(paths)
         var record = SiteRecord(.certificate)
         record.key = try SiteTool.newKey()
         record.certificate = try SiteTool.openSSL(
@@ -84,8 +84,9 @@ package enum OwnAuthority {
 extension SiteRecord {
     mutating func readValidity() throws {
         guard let facts = CertificateFacts(pem: certificate), facts.begin < facts.end else {
-            throw Complaint("the new certificate can't be read", fix: "try again")
+            throw CommandError("the new certificate can't be read", fix: "try again")
         }
-        (begin, end) = (facts.begin, facts.end)
+        begin = facts.begin
+        end = facts.end
     }
 }

@@ -23,7 +23,7 @@ package struct SiteExchange {
         var problem = ""
     }
 
-    private static let patienceMilliseconds = 8_000
+    private static let timeoutMilliseconds = 8_000
 
     private let store: SiteStore
     private let plan: SitePlan
@@ -33,10 +33,13 @@ package struct SiteExchange {
 
     private init(with peer: HostPeer, _ paths: MeshPaths) throws {
         guard let runner = try RunnerClient(paths) else {
-            throw Complaint("no runner runs", fix: "try again")
+            throw CommandError("no runner runs", fix: "try again")
         }
-        let (routes, both) = (try SitePlan.standing(runner).routes, [peer, HostPeer.own(paths) ?? peer])
-        (store, plan, self.peer) = (try SiteStore(paths), SitePlan(routes), peer)
+        let routes = try SitePlan.standing(runner).routes
+        let both = [peer, HostPeer.own(paths) ?? peer]
+        store = try SiteStore(paths)
+        plan = SitePlan(routes)
+        self.peer = peer
         commonDigest = SitePlan(
             routes.filter { route in both.allSatisfy { $0.mayRun(["\(route.workload)"]) } }
         ).digest(.domain)
@@ -61,7 +64,7 @@ package struct SiteExchange {
     {
         let exchange = try SiteExchange(with: peer, paths)
         let request = try exchange.take(bytes)
-        let deadline = monotonicMilliseconds() + patienceMilliseconds
+        let deadline = monotonicMilliseconds() + timeoutMilliseconds
         while !request.awaited.isEmpty, monotonicMilliseconds() < deadline {
             let latest = try SiteExchange(with: peer, paths)
             if let status = SiteStatus(paths), latest.commonDigest == request.awaited,

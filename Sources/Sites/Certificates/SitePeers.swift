@@ -20,7 +20,7 @@ final class SiteJob {
     init(_ body: () throws -> String) {
         guard mesh_pipe(&pipe) == 0 else { return }
         process = ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            let result = Result { try body() }.mapError { Complaint($0) }
+            let result = Result { try body() }.mapError { CommandError($0) }
             switch result {
             case .success(let text): _ = writeAll(pipe[1], Array("+\(text)".utf8.prefix(2_000)))
             case .failure(let error):
@@ -34,7 +34,7 @@ final class SiteJob {
     deinit { close(pipe[0]) }
 
     /// Nil while it runs.
-    func result() -> Result<String, Complaint>? {
+    func result() -> Result<String, CommandError>? {
         if let process, ChildProcess.reapIfEnded(process) == nil { return nil }
         process = nil
         var buffer = [UInt8](repeating: 0, count: 2_000)
@@ -43,7 +43,7 @@ final class SiteJob {
         if buffer[0] == UInt8(ascii: "+") { return .success(text) }
         let lines = text.split(separator: "\n").map(String.init)
         return .failure(
-            Complaint(lines.first ?? "a process has ended early", fix: lines.last ?? "see mesh check"))
+            CommandError(lines.first ?? "a process has ended early", fix: lines.last ?? "see mesh check"))
     }
 }
 
@@ -61,7 +61,7 @@ struct SitePeers {
 
     private static let callsMaximum = 4
     /// A host that takes longer isn't waited for.
-    private static let patienceMilliseconds = 12_000
+    private static let timeoutMilliseconds = 12_000
 
     private var peers: [String: Peer] = [:]
     /// Every host is due for an exchange that begins at this time or later.
@@ -74,9 +74,9 @@ struct SitePeers {
         peers.filter { $1.begun != nil && $1.failures == 0 && $1.exchangedAt != nil }.mapValues(\.status)
     }
 
-    var problems: [String: Complaint] {
+    var problems: [String: CommandError] {
         peers.filter { $1.begun != nil && !$1.status.problem.isEmpty }.mapValues {
-            Complaint(refusal: $0.status.problem)
+            CommandError(refusal: $0.status.problem)
         }
     }
 
@@ -84,11 +84,11 @@ struct SitePeers {
     func haveExchanged(since time: Int? = nil, at now: Int) -> Bool {
         peers.values.allSatisfy { peer in
             peer.begun == nil || peer.failures > 0 || peer.exchangedAt.map { $0 >= time ?? dueSince } == true
-                || peer.job.map { now - $0.begin > SitePeers.patienceMilliseconds } == true
+                || peer.job.map { now - $0.begin > SitePeers.timeoutMilliseconds } == true
         }
     }
 
-    mutating func exchangeAnew(at now: Int) { dueSince = now }
+    mutating func exchangeAgain(at now: Int) { dueSince = now }
 
     /// - Parameter living: the other hosts.
     mutating func follow(_ living: [HostStatus]) {
@@ -103,10 +103,12 @@ struct SitePeers {
         var hasEnded = false
         for (host, var peer) in peers {
             guard let job = peer.job, let result = job.result() else { continue }
-            (peer.job, hasEnded) = (nil, true)
+            peer.job = nil
+            hasEnded = true
             switch result {
             case .success(let text):
-                (peer.exchangedAt, peer.failures) = (job.begin, 0)
+                peer.exchangedAt = job.begin
+                peer.failures = 0
                 peer.status = SiteStatus.Peer(
                     hasKeys: text.hasPrefix("1"), hasLego: text.dropFirst().hasPrefix("1"),
                     problem: String(text.dropFirst(2)))
@@ -126,11 +128,11 @@ struct SitePeers {
     mutating func call(_ paths: MeshPaths, at now: Int) {
         for (host, peer) in peers where peer.begun != nil && peer.job == nil && now >= peer.retriesAt {
             // A problem is looked at more often, so that it isn't reported long after it was mended.
-            let span = peer.status.problem.isEmpty ? 3_600_000 : 60_000
+            let duration = peer.status.problem.isEmpty ? 3_600_000 : 60_000
             let running = peers.values.count {
-                $0.job.map { now - $0.begin < SitePeers.patienceMilliseconds } == true
+                $0.job.map { now - $0.begin < SitePeers.timeoutMilliseconds } == true
             }
-            guard peer.exchangedAt.map({ $0 < dueSince || now - $0 > span }) ?? true,
+            guard peer.exchangedAt.map({ $0 < dueSince || now - $0 > duration }) ?? true,
                 running < SitePeers.callsMaximum
             else {
                 continue

@@ -35,7 +35,10 @@ package struct SiteRecord: Equatable {
     /// Whether a person wants a new certificate, though the present one is good.
     var isForced = false
 
-    init(_ kind: Kind, _ name: String = "") { (self.kind, self.name) = (kind, name) }
+    init(_ kind: Kind, _ name: String = "") {
+        self.kind = kind
+        self.name = name
+    }
 
     var id: String { SiteRecord.id(kind, name) }
 
@@ -59,10 +62,17 @@ package struct SiteRecord: Equatable {
             numbers[1...5].allSatisfy({ $0 < 1 << 40 })
         else { return nil }
         self.init(kind, texts[1])
-        (host, key, certificate, source, what, fix) = (
-            texts[2], texts[3], texts[4], texts[5], texts[6], texts[7]
-        )
-        (rank, time, begin, end) = (numbers[0], Int(numbers[1]), Int(numbers[2]), Int(numbers[3]))
-        (failures, isForced) = (Int(numbers[4]), numbers[5] == 1)
+        host = texts[2]
+        key = texts[3]
+        certificate = texts[4]
+        source = texts[5]
+        what = texts[6]
+        fix = texts[7]
+        rank = numbers[0]
+        time = Int(numbers[1])
+        begin = Int(numbers[2])
+        end = Int(numbers[3])
+        failures = Int(numbers[4])
+        isForced = numbers[5] == 1
     }
 }

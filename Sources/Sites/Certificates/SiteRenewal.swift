@@ -29,7 +29,7 @@ package struct SiteRenewal {
     private var round: (subject: String, time: Int)?
     private var pausesUntil = 0
     /// Why a task that is due can't be done.
-    private(set) var problem: Complaint?
+    private(set) var problem: CommandError?
     /// When a host was last removed from the domain. It knows the account's key, which is replaced.
     var lastRemoval = 0
 
@@ -43,7 +43,8 @@ package struct SiteRenewal {
             jobs[id] = nil
             // Not even the failure could be kept, as on a full disk. The authority counts each try.
             if case .failure(let error) = result {
-                (problem, pausesUntil) = (error, now + SiteRenewal.turnMilliseconds)
+                problem = error
+                pausesUntil = now + SiteRenewal.turnMilliseconds
             }
         }
         return jobs.count < count
@@ -72,16 +73,18 @@ package struct SiteRenewal {
         let due = plan.isWanted ? tasks(plan, store) : []
         problem = nil
         guard !due.isEmpty else {
-            (waiting, round) = (nil, nil)
+            waiting = nil
+            round = nil
             return
         }
         let sites = plan.digest(.domain) + plan.digest(.host)
         if waiting?.digest != sites + store.digest { waiting = (sites + store.digest, now) }
         let waited = now - (waiting?.since ?? now)
         let hosts = peers.answers.merging([host.name: host.status]) { $1 }.filter(\.value.hasKeys)
-        var lack: Complaint?
+        var lack: CommandError?
         let own = due.filter { task in
-            var (able, turn) = (hosts, waited / SiteRenewal.turnMilliseconds)
+            var able = hosts
+            var turn = waited / SiteRenewal.turnMilliseconds
             if case .order(let order) = task {
                 // Other hosts don't know a site of this host's own orders.
                 let isShared = plan.byName[order.name]?.first?.scope == .domain
@@ -99,7 +102,7 @@ package struct SiteRenewal {
         let subject = "\(sites) \(store[.account]?.rank ?? 0)"
         if round.map({ $0.subject != subject || now - $0.time > 60_000 && jobs.isEmpty }) ?? true {
             round = (subject, now)
-            peers.exchangeAnew(at: now)
+            peers.exchangeAgain(at: now)
         }
         guard isServing, peers.haveExchanged(since: round?.time, at: now) else { return }
         for task in own where jobs[task.id] == nil && jobs.count < SiteRenewal.jobsMaximum {
@@ -114,7 +117,7 @@ package struct SiteRenewal {
         }
     }
 
-    package static let withoutKeys = Complaint(
+    package static let withoutKeys = CommandError(
         "only a host that may run everything makes certificates",
         fix: "apply it on such a host (mesh hosts), and keep one running")
 }

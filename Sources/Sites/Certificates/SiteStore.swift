@@ -11,18 +11,18 @@ import Workloads
 package final class SiteStore {
     let paths: MeshPaths
     /// It bears the domain's id, so that a host that joins another domain brings no keys along.
-    let folder: String
+    let directory: String
     private(set) var records: [String: SiteRecord] = [:]
     private var files: [String: (stamp: [Int], record: SiteRecord?)] = [:]
 
     package init(_ paths: MeshPaths) throws {
         self.paths = paths
-        folder = try SiteStore.folder(paths)
+        directory = try SiteStore.directory(paths)
         reload()
     }
 
-    static func folder(_ paths: MeshPaths) throws -> String {
-        paths.sitesFolder + "/keys-" + (try TrustFiles(paths)?.bundle.id.bytes.prefix(8).hex ?? "none")
+    static func directory(_ paths: MeshPaths) throws -> String {
+        paths.sitesDirectory + "/keys-" + (try TrustFiles(paths)?.bundle.id.bytes.prefix(8).hex ?? "none")
     }
 
     /// Changes with each write or rename; empty where the path is missing.
@@ -50,13 +50,13 @@ package final class SiteStore {
     }
 
     /// Changes whenever this host has made a record, which the others have yet to get.
-    var ownChange: [Int] { SiteStore.stamp(folder + "/changed") }
+    var ownChange: [Int] { SiteStore.stamp(directory + "/changed") }
 
     func reload() {
         let known = files
         files = [:]
-        for name in entries(of: folder) where name.hasSuffix(".record") {
-            let stamp = SiteStore.stamp("\(folder)/\(name)")
+        for name in entries(of: directory) where name.hasSuffix(".record") {
+            let stamp = SiteStore.stamp("\(directory)/\(name)")
             files[name] = known[name].flatMap { $0.stamp == stamp ? $0 : nil } ?? (stamp, read(name))
         }
         records = Dictionary(files.values.compactMap(\.record).map { ($0.id, $0) }) {
@@ -65,7 +65,7 @@ package final class SiteStore {
     }
 
     private func read(_ file: String) -> SiteRecord? {
-        (try? CBOR(canonical: try FileContent.read("\(folder)/\(file)", atMost: 1 << 20))).flatMap {
+        (try? CBOR(canonical: try FileContent.read("\(directory)/\(file)", atMost: 1 << 20))).flatMap {
             SiteRecord($0)
         }
     }
@@ -73,17 +73,17 @@ package final class SiteStore {
     /// Keeps those that outrank this host's.
     func merge(_ offered: [SiteRecord], areOwn: Bool = false) throws {
         guard !offered.isEmpty else { return }
-        try PrivateFolder.make(folder, in: paths)
-        let lock = try CopiedFile(folder, O_RDONLY)
+        try PrivateDirectory.make(directory, in: paths)
+        let lock = try CopiedFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
         for record in offered {
             let file = "\(record.kind.rawValue)-\(SHA256.hash(Array(record.name.utf8)).prefix(12).hex).record"
             guard record.rank > read(file)?.rank ?? 0 else { continue }
-            try KeyFiles.replace("\(folder)/\(file)", record.item.encoded())
+            try KeyFiles.replace("\(directory)/\(file)", record.item.encoded())
             records[record.id] = record
         }
-        if areOwn { try KeyFiles.replace(folder + "/changed", []) }
+        if areOwn { try KeyFiles.replace(directory + "/changed", []) }
     }
 
     /// Keeps records that were made here. Each outranks all that this host knows about its name, whatever the clocks say.
@@ -92,7 +92,8 @@ package final class SiteStore {
         let now = WallTime.current().milliseconds
         let stamped = made.map { record in
             var record = record
-            (record.host, record.time) = (ImageHost.ownName(paths) ?? "", Int(now / 1_000))
+            record.host = ImageHost.ownName(paths) ?? ""
+            record.time = Int(now / 1_000)
             let rivals = [record.kind, .certificate, .attempt].compactMap { self[$0, record.name]?.rank }
             // The last digits keep two hosts from making one rank.
             let rank = max(UInt64(clamping: now) * 1_000, rivals.max() ?? 0) + .random(in: 2..<1_000)

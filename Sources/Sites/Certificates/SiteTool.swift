@@ -1,4 +1,4 @@
-// The distribution's programs that sites work by, and a folder for the files of one run.
+// The distribution's programs that sites work by, and a directory for the files of one run.
 
 import Glibc
 import HostClient
@@ -13,11 +13,11 @@ package enum SiteTool: String {
     /// `MESH_CADDY` and `MESH_LEGO` name other builds.
     var path: String? {
         let named = getenv("MESH_" + rawValue.uppercased()).map { String(cString: $0) }
-        return ProgramSearch.find(named ?? rawValue, folder: "/", searchPath: "")
+        return ProgramSearch.find(named ?? rawValue, directory: "/", searchPath: "")
     }
 
-    var missing: Complaint {
-        Complaint("\(rawValue) isn't installed", fix: "as root: apt install \(rawValue)")
+    var missing: CommandError {
+        CommandError("\(rawValue) isn't installed", fix: "as root: apt install \(rawValue)")
     }
 
     /// - Returns: its standard output.
@@ -26,8 +26,8 @@ package enum SiteTool: String {
         guard let path = openssl.path else { throw openssl.missing }
         let run = try ToolRun.run([path] + words)
         guard run.hasSucceeded else {
-            throw Complaint(
-                "openssl \(words[0]) failed: \(run.complaints.split(separator: "\n").first ?? "")",
+            throw CommandError(
+                "openssl \(words[0]) failed: \(run.errorOutput.split(separator: "\n").first ?? "")",
                 fix: "OpenSSL 3 is needed, and room on the disk")
         }
         return String(decoding: run.output, as: UTF8.self)
@@ -38,17 +38,18 @@ package enum SiteTool: String {
     }
 }
 
-/// A private folder that is removed with this value.
-package final class ScratchFolder {
+/// A private directory that is removed with this value.
+package final class ScratchDirectory {
     let path: String
     private let paths: MeshPaths
 
     package init(_ paths: MeshPaths) throws {
-        (path, self.paths) = ("\(ScratchFolder.parent(paths))/\(try KeyFiles.serial())", paths)
-        try PrivateFolder.make(path, in: paths)
+        path = "\(ScratchDirectory.parent(paths))/\(try KeyFiles.serial())"
+        self.paths = paths
+        try PrivateDirectory.make(path, in: paths)
     }
 
-    private static func parent(_ paths: MeshPaths) -> String { paths.sitesFolder + "/scratch" }
+    private static func parent(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
 
     /// Removes those of processes that were killed.
     static func sweep(_ paths: MeshPaths) {
@@ -64,7 +65,7 @@ package final class ScratchFolder {
     @discardableResult
     package func write(_ text: String, to name: String) throws -> String {
         let file = "\(path)/\(name)"
-        try PrivateFolder.make(String(file[..<(file.lastIndex(of: "/") ?? file.endIndex)]), in: paths)
+        try PrivateDirectory.make(String(file[..<(file.lastIndex(of: "/") ?? file.endIndex)]), in: paths)
         try KeyFiles.replace(file, Array(text.utf8))
         return file
     }

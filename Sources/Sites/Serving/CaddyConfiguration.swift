@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 struct CaddyConfiguration {
-    /// The admin socket, in the folder in which Caddy begins.
+    /// The admin socket, in the directory in which Caddy begins.
     static let socket = "admin.sock"
     /// While this file is there, each answer tells its client to close the connection.
     static let closingFile = "closing"
@@ -19,7 +19,8 @@ struct CaddyConfiguration {
     ///   - certificates: those of the sites' own files are added.
     ///   - thumbprint: of the domain's ACME account.
     init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?) {
-        (self.plan, self.thumbprint) = (plan, thumbprint)
+        self.plan = plan
+        self.thumbprint = thumbprint
         var (all, seen) = (certificates.map { ($0.certificate, $0.key) }, Set<String>())
         for site in plan.routes.map(\.site) {
             guard let certificate = site.contents["certificate"], let key = site.contents["key"],

@@ -1,7 +1,7 @@
 // Keeps Caddy running as the workload `mesh/sites`, with the config that the sites need.
 //
 // It opens its ports itself and not by the gateway, which would spread a host's clients over all hosts. It has no egress, and
-// sees one folder of mesh's, with its config and its admin socket. Under root it runs as the user `caddy`.
+// sees one directory of mesh's, with its config and its admin socket. Under root it runs as the user `caddy`.
 
 import Glibc
 import HostClient
@@ -15,36 +15,36 @@ struct SiteServer {
     let paths: MeshPaths
     /// Whether Caddy is on its way to the present config.
     private(set) var isStarting = false
-    private(set) var problem: Complaint?
-    private(set) var signingProblem: Complaint?
-    private(set) var blocked: [String: Complaint] = [:]
+    private(set) var problem: CommandError?
+    private(set) var signingProblem: CommandError?
+    private(set) var blocked: [String: CommandError] = [:]
     /// The config, the digest of all that it was made from, and when one of its certificates has to be renewed.
     private var made: (configuration: CaddyConfiguration, source: String, until: Int)?
     /// The launch that has loaded or refused that config, with these ports.
-    private var loaded: (process: Int32, ports: [ServicePort], refusal: Complaint?)?
+    private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
     private var startingSince: Int?
 
-    private static let patienceMilliseconds = 20_000
+    private static let timeoutMilliseconds = 20_000
     /// A Caddy that has just begun gets its first certificates without a pause.
-    private static let youth = MonotonicTime.Span.seconds(15)
+    private static let youth = MonotonicTime.Duration.seconds(15)
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    private var folder: String { paths.sitesFolder + "/server" }
-    private var file: String { folder + "/caddy.json" }
+    private var directory: String { paths.sitesDirectory + "/server" }
+    private var file: String { directory + "/caddy.json" }
 
     mutating func keep(_ plan: SitePlan, _ store: SiteStore, _ runner: RunnerClient, at now: Int) throws {
         let row = try runner.list().first { $0.workload == .sites }
         let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
         let ports = openPorts(
             plan, held: row?.state == .running || row?.state == .ending ? standing?.typed?.publish ?? [] : [])
-        (isStarting, problem) = (
-            false, plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.missing : nil
-        )
+        isStarting = false
+        problem = plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.missing : nil
         guard plan.isWanted, ports.contains(where: { $0.protocol == .tcp }) else {
             if standing != nil { _ = try runner.ask(.forget(.sites)) }
             unlink(file)
-            (loaded, startingSince) = (nil, nil)
+            loaded = nil
+            startingSince = nil
             return
         }
         // An upgrade of its package may have removed it for a moment.
@@ -68,12 +68,12 @@ struct SiteServer {
                 try needsStart || row?.state != .running
                 || !load(configuration, ports, into: row)
             problem = isStarting ? nil : loaded?.refusal
-        } catch { problem = Complaint(error) }
+        } catch { problem = CommandError(error) }
         startingSince = isStarting ? startingSince ?? now : nil
-        guard let startingSince, now - startingSince > SiteServer.patienceMilliseconds else { return }
+        guard let startingSince, now - startingSince > SiteServer.timeoutMilliseconds else { return }
         isStarting = false
         let end = row.flatMap { $0.lastEnd.isEmpty ? nil : ": it ended with \($0.lastEnd)" } ?? ""
-        problem = Complaint("Caddy doesn't start" + end, fix: "see mesh logs \(WorkloadName.sites)")
+        problem = CommandError("Caddy doesn't start" + end, fix: "see mesh logs \(WorkloadName.sites)")
     }
 
     // MARK: Ports
@@ -88,11 +88,11 @@ struct SiteServer {
         }
     }
 
-    private func obstacle(to port: ServicePort) -> Complaint? {
+    private func obstacle(to port: ServicePort) -> CommandError? {
         let what = "port \(port) can't be opened"
         let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?.typed
         if let holder = gateway?.publish.first(where: { $0.port == port })?.callee {
-            return Complaint(
+            return CommandError(
                 "\(what): \(holder) publishes it",
                 fix: "give that one a site in place of the port, or remove it")
         }
@@ -108,7 +108,7 @@ struct SiteServer {
         }
         let code = errno
         let other = "write other ports into the site: {http: 8080, https: 8443}"
-        return Complaint(
+        return CommandError(
             "\(what): \(errorText(code))",
             fix: PortFailure(code) == .privileged
                 ? "allow it by sudo sysctl net.ipv4.ip_unprivileged_port_start=80, or \(other)"
@@ -120,7 +120,7 @@ struct SiteServer {
 
     /// Nil where Caddy runs as this process does.
     private static var account: (user: uid_t, group: gid_t, setpriv: String)? {
-        guard geteuid() == 0, let setpriv = ProgramSearch.find("setpriv", folder: "/", searchPath: ""),
+        guard geteuid() == 0, let setpriv = ProgramSearch.find("setpriv", directory: "/", searchPath: ""),
             let entry = (getpwnam("caddy") ?? getpwnam("nobody"))?.pointee
         else { return nil }
         return (entry.pw_uid, entry.pw_gid, setpriv)
@@ -131,8 +131,8 @@ struct SiteServer {
     ) -> WorkloadSpec {
         var configuration = WorkloadConfiguration(workload: .sites)
         configuration.command = [caddy, "run", "--config", "caddy.json"]
-        // The user caddy can't pass the folders above it, so it begins there.
-        (configuration.sockets, configuration.image.folder) = ([folder], folder)
+        // The user caddy can't pass the directories above it, so it begins there.
+        (configuration.sockets, configuration.image.directory) = ([directory], directory)
         configuration.publish = ports.map {
             Publication(
                 port: $0,
@@ -142,14 +142,14 @@ struct SiteServer {
         configuration.calls = Set(plan.routes.flatMap { [$0.call, $0.login].compactMap { $0 } }).sorted {
             $0.spelling < $1.spelling
         }
-        // With `user:` the launch itself would be that user's, and couldn't reach the folder.
+        // With `user:` the launch itself would be that user's, and couldn't reach the directory.
         if let (user, group, setpriv) = SiteServer.account {
             configuration.command.insert(
                 contentsOf: [
                     setpriv, "--reuid=\(user)", "--regid=\(group)", "--clear-groups", "--no-new-privs",
                 ], at: 0)
         }
-        var workload = AppliedWorkload(configuration, source: "mesh", folder: "/")
+        var workload = AppliedWorkload(configuration, source: "mesh", directory: "/")
         // Another build of Caddy is a change, and so is started at once.
         let build = FileStatus(caddy).map { "\(caddy) \($0.size) \($0.modified)" } ?? ""
         workload.spec.environment = [
@@ -170,29 +170,31 @@ struct SiteServer {
             do {
                 guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
                 let own = try OwnAuthority.certificates(for: plan.ownAuthorityNames, by: root, paths)
-                (records, until) = (records + own, own.map(\.renewsAt).min() ?? until)
+                records = records + own
+                until = own.map(\.renewsAt).min() ?? until
             } catch {
-                (signingProblem, until) = (Complaint(error), WallClock.now() + 60)
+                (signingProblem, until) = (CommandError(error), WallClock.now() + 60)
             }
         }
         let configuration = CaddyConfiguration(
             plan: plan, certificates: records,
             thumbprint: store[.account]?.source)
-        (made, loaded) = ((configuration, source, until), nil)
+        made = (configuration, source, until)
+        loaded = nil
         return configuration
     }
 
     /// The file has no HTTP/3, whose addresses depend on the launch's datapath.
     private func write(_ configuration: CaddyConfiguration) throws {
-        try PrivateFolder.make(paths.sitesFolder, in: paths)
-        mkdir(folder, 0o700)
-        // Caddy owns the folder, so nothing in it is opened.
-        let fresh = paths.sitesFolder + "/caddy.json"
+        try PrivateDirectory.make(paths.sitesDirectory, in: paths)
+        mkdir(directory, 0o700)
+        // Caddy owns the directory, so nothing in it is opened.
+        let fresh = paths.sitesDirectory + "/caddy.json"
         try KeyFiles.replace(fresh, Array(configuration.json().description.utf8))
         if let account = SiteServer.account {
-            for path in [fresh, folder] { lchown(path, account.user, gid_t.max) }
+            for path in [fresh, directory] { lchown(path, account.user, gid_t.max) }
         }
-        guard rename(fresh, file) == 0 else { throw DiskRoom.failure(folder) }
+        guard rename(fresh, file) == 0 else { throw DiskSpace.failure(directory) }
     }
 
     /// Caddy passes over a config that it has already. One that it refuses doesn't reach the file, so its next start finds the
@@ -204,29 +206,29 @@ struct SiteServer {
     ) throws -> Bool {
         let process = row?.process ?? 0
         if let loaded, loaded.process == process, loaded.ports == ports { return true }
-        // The folder's own path may be too long for a socket's address.
-        let place = try CopiedFile(folder, O_RDONLY)
+        // The directory's own path may be too long for a socket's address.
+        let place = try CopiedFile(directory, O_RDONLY)
         defer { withExtendedLifetime(place) {} }
         let socket = "/proc/self/fd/\(place.descriptor)/\(CaddyConfiguration.socket)"
-        guard let instance = Instance.folder(ofLauncher: process, in: paths),
+        guard let instance = Instance.directory(ofLauncher: process, in: paths),
             case .success(let status) = AdminClient.ask(
                 instance + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return false }
         let addresses =
             ["127.0.0.1"] + (status.json?["datapath"].text == "veth" ? ["\(PortProxyAddress.v4)"] : [])
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
-        let request = AdminQuestion.post(
+        let request = AdminQuery.post(
             "/load", Array(configuration.json(datagrams: datagrams).description.utf8))
         // A reload closes idle connections, on which a request may be under way. So busy clients are told to close theirs first.
-        let closing = "\(folder)/\(CaddyConfiguration.closingFile)"
+        let closing = "\(directory)/\(CaddyConfiguration.closingFile)"
         defer { unlink(closing) }
-        if let row, row.span > SiteServer.youth, (try? KeyFiles.replace(closing, [])) != nil { sleep(1) }
-        guard case .success(let answer) = AdminClient.ask([(socket, request)], patience: 30_000)[0] else {
+        if let row, row.duration > SiteServer.youth, (try? KeyFiles.replace(closing, [])) != nil { sleep(1) }
+        guard case .success(let answer) = AdminClient.ask([(socket, request)], timeout: 30_000)[0] else {
             return false
         }
         if answer.isOK { try write(configuration) }
         let reason = (answer.json?["error"].text ?? answer.text).prefix(400)
-        let refusal = Complaint(
+        let refusal = CommandError(
             "Caddy refuses its config: \(reason)", fix: "correct the last change of a site")
         loaded = (process, ports, answer.isOK ? nil : refusal)
         return true

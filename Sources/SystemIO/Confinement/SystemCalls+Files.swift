@@ -1,4 +1,4 @@
-// Own files and folders: logs, records, addresses, sockets' names; and those of the host's resolver.
+// Own files and directories: logs, records, addresses, sockets' names; and those of the host's resolver.
 
 import CLinuxShims
 import Glibc

@@ -1,6 +1,6 @@
 // The address of a unix socket at a path of any length.
 //
-// An address holds 107 bytes. A longer path, as below a long home folder, is reached through a descriptor of its folder.
+// An address holds 107 bytes. A longer path, as below a long home directory, is reached through a descriptor of its directory.
 
 import CLinuxShims
 import Glibc
@@ -8,14 +8,15 @@ import Glibc
 package struct SocketPath {
     /// Fits into an address, and leads to the socket until `close`.
     package let short: String
-    private let folder: Int32
+    private let directory: Int32
 
     private static let bytesMaximum = 107
 
-    /// Nil with errno where a long path's folder can't be opened, or the socket's own name is too long.
+    /// Nil with errno where a long path's directory can't be opened, or the socket's own name is too long.
     package init?(_ path: String) {
         guard path.utf8.count > SocketPath.bytesMaximum else {
-            (short, folder) = (path, -1)
+            short = path
+            directory = -1
             return
         }
         let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")) ?? path.startIndex
@@ -24,17 +25,17 @@ package struct SocketPath {
             errno = ENAMETOOLONG
             return nil
         }
-        folder = open(
+        directory = open(
             String(decoding: path.utf8[..<slash], as: UTF8.self),
             Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC)
-        guard folder >= 0 else { return nil }
-        short = "/proc/self/fd/\(folder)\(name)"
+        guard directory >= 0 else { return nil }
+        short = "/proc/self/fd/\(directory)\(name)"
     }
 
     /// Keeps errno.
     package func close() {
         let code = errno
-        if folder >= 0 { Glibc.close(folder) }
+        if directory >= 0 { Glibc.close(directory) }
         errno = code
     }
 

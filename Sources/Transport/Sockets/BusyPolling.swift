@@ -6,11 +6,11 @@ import Primitives
 /// lockstep, a sidecar waits for its program and for its peer in turns. It polls for the side whose last four answers came quickly.
 /// Bulk, many busy connections and a processor that others need all end the polling.
 package struct BusyPolling {
-    package static let span = MonotonicTime.Span(nanoseconds: 120_000)
+    package static let duration = MonotonicTime.Duration(nanoseconds: 120_000)
     private static let smallBytes = 4 << 10
     /// A poll that lasts this long has yielded its processor to a busy program. A sleeper would have been woken at once.
-    private static let stall = MonotonicTime.Span.milliseconds(1)
-    private static let pauseMaximum = MonotonicTime.Span.seconds(5)
+    private static let stall = MonotonicTime.Duration.milliseconds(1)
+    private static let pauseMaximum = MonotonicTime.Duration.seconds(5)
     /// A quiet host has rare stalls too. Each quick poll pays for them with a part of the time that it saved.
     private static let creditPerPoll: UInt64 = 2_000
     private static let creditMaximum: UInt64 = 10_000_000
@@ -27,17 +27,17 @@ package struct BusyPolling {
     package init() {}
 
     /// - Parameter polled: how much of the wait was spent polling.
-    package mutating func beginTurn(at now: MonotonicTime, polled: MonotonicTime.Span) {
+    package mutating func beginTurn(at now: MonotonicTime, polled: MonotonicTime.Duration) {
         // A sleeper's wait includes its waking.
-        let limit = polled.nanoseconds == 0 ? Self.span * 3 / 2 : Self.span
+        let limit = polled.nanoseconds == 0 ? Self.duration * 3 / 2 : Self.duration
         shortWaits = shortWaits << 1 | (now - waitStart <= limit ? 1 : 0)
         if polled >= Self.stall {
             let paid = min(credit, polled.nanoseconds)
             credit -= paid
             // Unpaid stalls then take half a percent of the time.
-            let unpaid = MonotonicTime.Span(nanoseconds: polled.nanoseconds - paid)
+            let unpaid = MonotonicTime.Duration(nanoseconds: polled.nanoseconds - paid)
             pauseEnd = now + min(unpaid * 200, Self.pauseMaximum)
-        } else if polled.nanoseconds > 0, polled < Self.span {
+        } else if polled.nanoseconds > 0, polled < Self.duration {
             credit = min(credit + Self.creditPerPoll, Self.creditMaximum)
         }
     }

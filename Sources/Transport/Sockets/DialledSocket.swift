@@ -4,7 +4,7 @@ import NIOCore
 import SystemIO
 
 /// A connection that is being made, on the event loop's own epoll.
-package final class DialledSocket: SocketUser {
+package final class DialledSocket: SocketHandler {
     package typealias Outcome = Result<Int32, SystemError>
 
     private var descriptor: Int32
@@ -15,7 +15,7 @@ package final class DialledSocket: SocketUser {
     /// - Parameter finished: called once, on the event loop and never from inside this call, with a connected socket
     ///   that doesn't block and is the callee's, or with what became of it.
     package static func connect(
-        to endpoint: Endpoint, atMost span: TimeAmount, _ events: SocketEvents,
+        to endpoint: Endpoint, atMost duration: TimeAmount, _ events: SocketEvents,
         finished: @escaping (Outcome) -> Void
     ) {
         let descriptor = Socket.make(endpoint.socketFamily, isBlocking: false) ?? -1
@@ -31,7 +31,7 @@ package final class DialledSocket: SocketUser {
         if let failure {
             return events.eventLoop.assumeIsolated().execute { dialled.finish(.failure(failure)) }
         }
-        dialled.timer = events.eventLoop.assumeIsolated().scheduleTask(in: span) {
+        dialled.timer = events.eventLoop.assumeIsolated().scheduleTask(in: duration) {
             dialled.finish(.failure(SystemError("connect", code: ETIMEDOUT)))
         }
     }

@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 
 /// Who has the session.
-protocol LinkSocketUser: AnyObject {
+protocol LinkSocketHandler: AnyObject {
     /// The bytes are gone when this returns: their storage is used for the next read.
     func socketRead(_ bytes: inout ByteBuffer)
     /// There is room again after `hasRoom` was false.
@@ -19,12 +19,12 @@ protocol LinkSocketUser: AnyObject {
 }
 
 /// Writes at once what the kernel takes, and keeps the rest. Belongs to its event loop.
-final class LinkSocket: SocketUser {
+final class LinkSocket: SocketHandler {
     /// -1 once it is closed.
     private(set) var descriptor: Int32
     private let events: SocketEvents
     /// Kept until the socket is closed: a goodbye leaves after everybody else has let the link go.
-    private var user: (any LinkSocketUser)?
+    private var user: (any LinkSocketHandler)?
 
     private var unsent: [ByteBuffer] = []
     private(set) var unsentByteCount = 0
@@ -42,7 +42,7 @@ final class LinkSocket: SocketUser {
     private var isResting = false
 
     /// - Parameter descriptor: a connected socket, the object's from now on.
-    init(_ descriptor: Int32, _ events: SocketEvents, user: any LinkSocketUser) {
+    init(_ descriptor: Int32, _ events: SocketEvents, user: any LinkSocketHandler) {
         self.descriptor = descriptor
         self.events = events
         self.user = user
@@ -53,7 +53,7 @@ final class LinkSocket: SocketUser {
         Socket.set(.tcp(LinkSocket.notSentLowWater), to: 128 << 10, on: descriptor)
         // Of Linux 6.15. Without it TCP doubles its waits up to 120 s.
         Socket.set(
-            .tcp(LinkSocket.retransmissionMaximum), to: Int32(Limits.retransmissionSpan.milliseconds),
+            .tcp(LinkSocket.retransmissionMaximum), to: Int32(Limits.retransmissionDuration.milliseconds),
             on: descriptor)
     }
 

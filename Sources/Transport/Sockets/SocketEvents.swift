@@ -8,7 +8,7 @@ import Primitives
 import SystemIO
 
 /// Whose socket it is.
-package protocol SocketUser: AnyObject {
+package protocol SocketHandler: AnyObject {
     /// Something came, ended or failed, or there is room again; by the bits of EPOLL….
     ///
     /// It may be told for a socket that had the same number before, so that `events` are a hint, and the socket has
@@ -33,12 +33,12 @@ package final class SocketEvents {
 
     package let eventLoop: any EventLoop
     /// By descriptor.
-    private var users: ContiguousArray<(any SocketUser)?> = []
+    private var users: ContiguousArray<(any SocketHandler)?> = []
     /// Whether this is inside `tell`, and what is to be done at its end.
     private var isTelling = false
-    private var atEnd: [any TurnUser] = []
+    private var atEnd: [any TurnHandler] = []
     /// Those whose `endTurn` is being called.
-    private var ending: [any TurnUser] = []
+    private var ending: [any TurnHandler] = []
     private var polling = BusyPolling()
     private var bytesReadInTurn = 0
 
@@ -65,20 +65,20 @@ package final class SocketEvents {
     /// Tells of input and ends, the first time at once where there are some already; and of room, where that is wanted.
     ///
     /// - Returns: false where the kernel refuses it.
-    package func watch(_ socket: Int32, for user: any SocketUser, room: Bool = false) -> Bool {
+    package func watch(_ socket: Int32, for user: any SocketHandler, room: Bool = false) -> Bool {
         keep(user, socket)
         let events = SocketEvents.input | SocketEvents.edge | (room ? SocketEvents.output : 0)
         return mesh_loop_want(socket, events, 0) == 0
     }
 
-    /// Tells anew what there is, after everybody else's turn; and of room, where that is wanted, from now on.
+    /// Tells again what there is, after everybody else's turn; and of room, where that is wanted, from now on.
     package func watchAgain(_ socket: Int32, room: Bool) {
         let events = SocketEvents.input | SocketEvents.edge | (room ? SocketEvents.output : 0)
         _ = mesh_loop_want(socket, events, 1)
     }
 
     /// Tells of `events` for as long as there are some.
-    package func watchAll(_ events: UInt32, of socket: Int32, for user: any SocketUser) -> Bool {
+    package func watchAll(_ events: UInt32, of socket: Int32, for user: any SocketHandler) -> Bool {
         keep(user, socket)
         return mesh_loop_want(socket, events, 0) == 0
     }
@@ -87,7 +87,7 @@ package final class SocketEvents {
     package func change(_ socket: Int32, to events: UInt32) { _ = mesh_loop_want(socket, events, 1) }
 
     /// Tells once that there is something to read, the next time after another call.
-    package func watchOnce(_ descriptor: Int32, for user: any SocketUser) {
+    package func watchOnce(_ descriptor: Int32, for user: any SocketHandler) {
         keep(user, descriptor)
         let events = SocketEvents.input | SocketEvents.oneShot
         if mesh_loop_want(descriptor, events, 1) != 0 { _ = mesh_loop_want(descriptor, events, 0) }
@@ -104,7 +104,7 @@ package final class SocketEvents {
         if Int(socket) < users.count { users[Int(socket)] = nil }
     }
 
-    private func keep(_ user: any SocketUser, _ socket: Int32) {
+    private func keep(_ user: any SocketHandler, _ socket: Int32) {
         while users.count <= Int(socket) { users.append(nil) }
         users[Int(socket)] = user
     }
@@ -123,7 +123,7 @@ package final class SocketEvents {
         if isFirst {
             bytesReadInTurn = 0
             polling.beginTurn(
-                at: .current(), polled: MonotonicTime.Span(nanoseconds: mesh_loop_take_polled()))
+                at: .current(), polled: MonotonicTime.Duration(nanoseconds: mesh_loop_take_polled()))
         }
         for one in ready {
             let descriptor = Int(one.descriptor)
@@ -133,7 +133,7 @@ package final class SocketEvents {
         isTelling = false
         endTurns()
         if polling.endTurn(at: .current(), sockets: ready.count, bytesRead: bytesReadInTurn) {
-            mesh_loop_poll_next(BusyPolling.span.nanoseconds)
+            mesh_loop_poll_next(BusyPolling.duration.nanoseconds)
         }
     }
 
@@ -146,7 +146,7 @@ package final class SocketEvents {
     }
 
     /// Calls `endTurn` once everybody has been told who is to be told now.
-    package func atTurnsEnd(_ user: any TurnUser) {
+    package func atTurnsEnd(_ user: any TurnHandler) {
         if isTelling { return atEnd.append(user) }
         eventLoop.assumeIsolated().execute { user.endTurn() }
     }
@@ -183,7 +183,8 @@ package final class SocketEvents {
     func read(_ socket: Int32, taking descriptors: inout [Int32]) -> Input {
         read { room in
             withUnsafeTemporaryAllocation(of: Int32.self, capacity: Int(MESH_DESCRIPTORS_MAXIMUM)) { found in
-                var (count, sender) = (0, pid_t(0))
+                var count = 0
+                var sender = pid_t(0)
                 let received = mesh_receive(
                     socket, room.baseAddress, room.count, found.baseAddress, found.count, &count, &sender)
                 if count > 0 { descriptors += found[..<count] }
@@ -249,7 +250,8 @@ package final class SocketEvents {
             buffers.count == 1
             ? send(buffers[0], to: socket, flags) : send(several: buffers, to: socket, flags)
         guard sent > 0 else { return sent == 0 || errno == EAGAIN || errno == EINTR ? 0 : -1 }
-        var (left, whole) = (sent, 0)
+        var left = sent
+        var whole = 0
         while whole < buffers.count, left >= buffers[whole].readableBytes {
             left -= buffers[whole].readableBytes
             whole += 1
@@ -289,6 +291,6 @@ package final class SocketEvents {
 }
 
 /// Gathers what is to leave while sockets are told of, and lets it leave at the end.
-package protocol TurnUser: AnyObject {
+package protocol TurnHandler: AnyObject {
     func endTurn()
 }

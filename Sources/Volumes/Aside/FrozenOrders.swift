@@ -35,28 +35,33 @@ package enum FrozenOrders {
         let owners = works.filter {
             $0.workload != spec.workload && $0.volumes.contains(where: live.contains)
         }
-        let running = hosts.filter { $0.claims.keys.contains { $0.workload == spec.workload } }.map(\.host)
-        let homes = Set(owners.map(\.home) + running + (spec.place.home.isEmpty ? [] : [spec.place.home]))
+        let running = hosts.filter { $0.assignments.keys.contains { $0.workload == spec.workload } }.map(
+            \.host)
+        let homes = Set(
+            owners.map(\.home) + running + (spec.placement.home.isEmpty ? [] : [spec.placement.home]))
         guard homes.count == 1, let home = hosts.first(where: { homes.contains($0.host) }),
-            spec.place.count != .eachHost, spec.place.conditions.allSatisfy(home.meets),
-            !spec.place.data.takesOver
+            spec.placement.count != .eachHost, spec.placement.conditions.allSatisfy(home.meets),
+            !spec.placement.data.takesOver
         else { return next }
         // A program that was started without a lease is restarted once it needs one.
         let hasLease = works.contains {
             $0.home == home.host && $0.workload.namespace == spec.workload.namespace
-                && $0.place.data.takesOver
+                && $0.placement.data.takesOver
         }
         guard running.isEmpty || !hasLease else { return next }
         next.volumes += live.sorted()
-        (next.place.home, next.place.isExclusive) = (home.host, true)
-        next.place.data.epoch = (owners.map(\.place.data.epoch) + [spec.place.data.epoch]).max() ?? 0
+        next.placement.home = home.host
+        next.placement.isExclusive = true
+        next.placement.data.epoch =
+            (owners.map(\.placement.data.epoch) + [spec.placement.data.epoch]).max() ?? 0
         return next
     }
 
     /// Signs those of the domain again, as far as this host's key goes.
     package static func disarm(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
-        let (works, statuses) = (try hosts.placed().works, try hosts.all().map(\.hostStatus))
+        let works = try hosts.placed().works
+        let statuses = try hosts.all().map(\.hostStatus)
         func disarmed(_ order: PlacementOrder) -> PlacementOrder {
             guard case .run(let spec, let isStopped, let turn) = order.subject else { return order }
             var next = order
@@ -68,18 +73,20 @@ package enum FrozenOrders {
             guard let order = try hosts.order(of: name), !order.isPause, order.spec?.isOutline == false else {
                 continue
             }
-            let (next, former) = (disarmed(order), try hosts.order(of: name, former: true) ?? order)
-            if next != order { _ = try hosts.ask(.place(key.signedAnew(next))) }
+            let next = disarmed(order)
+            let former = try hosts.order(of: name, former: true) ?? order
+            if next != order { _ = try hosts.ask(.place(key.signedAgain(next))) }
             // The runner has taken the replaced order for the former one. A rollback or a fallback needs the true one.
             if next != order || disarmed(former).spec?.files != former.spec?.files {
-                _ = try hosts.ask(.placeFormer(key.signedAnew(disarmed(former))))
+                _ = try hosts.ask(.placeFormer(key.signedAgain(disarmed(former))))
             }
         }
     }
 
     /// Sets aside the directories that the runner has marked as frozen, once no program reads them.
     package static func setDirectoriesAside(_ paths: MeshPaths) throws {
-        for volume in KeptVolume.all(in: paths) where FileStatus(paths.frozenMark(of: volume.title)) != nil {
+        for volume in ManagedVolume.all(in: paths) where FileStatus(paths.frozenMark(of: volume.title)) != nil
+        {
             guard VolumeRecords(paths: paths).record(of: volume.title) == nil,
                 VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty,
                 FileStatus(paths.frozenMark(of: volume.title)) != nil

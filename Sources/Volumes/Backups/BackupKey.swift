@@ -24,8 +24,8 @@ package struct BackupKey {
 
     // MARK: This host's files
 
-    private static func folder(_ volume: String, _ paths: MeshPaths) -> String {
-        "\(paths.backupKeysFolder)/\(KeptVolume(volume, in: paths).namespace)"
+    private static func directory(_ volume: String, _ paths: MeshPaths) -> String {
+        "\(paths.backupKeysDirectory)/\(ManagedVolume(volume, in: paths).namespace)"
     }
 
     private static func read(_ file: String) -> BackupKey? {
@@ -37,7 +37,7 @@ package struct BackupKey {
     /// The key of these settings, where this host has it.
     static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey? {
         guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
-        return read("\(folder(volume, paths))/\(settings.keyID)").flatMap {
+        return read("\(directory(volume, paths))/\(settings.keyID)").flatMap {
             $0.id == settings.keyID ? $0 : nil
         }
     }
@@ -45,19 +45,20 @@ package struct BackupKey {
     /// Keeps it under its id, and as the last key of each volume, which a later `mesh apply` goes on with.
     func keep(for volumes: [String], _ paths: MeshPaths) throws {
         guard let first = volumes.first else { return }
-        let folder = BackupKey.folder(first, paths)
-        try PrivateFolder.make(folder, in: paths)
-        let lock = try CopiedFile(folder, O_RDONLY)
+        let directory = BackupKey.directory(first, paths)
+        try PrivateDirectory.make(directory, in: paths)
+        let lock = try CopiedFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
-        for name in volumes.map({ "of-" + KeptVolume($0, in: paths).name }) + [id] {
-            try KeyFiles.replace("\(folder)/\(name)", Array(text.utf8))
+        for name in volumes.map({ "of-" + ManagedVolume($0, in: paths).name }) + [id] {
+            try KeyFiles.replace("\(directory)/\(name)", Array(text.utf8))
         }
     }
 
     /// The key that this host has kept last for one of these volumes.
     static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
-        volumes.lazy.compactMap { read("\(folder($0, paths))/of-\(KeptVolume($0, in: paths).name)") }.first
+        volumes.lazy.compactMap { read("\(directory($0, paths))/of-\(ManagedVolume($0, in: paths).name)") }
+            .first
     }
 
     static func random() throws -> BackupKey {
@@ -93,7 +94,7 @@ package struct BackupKey {
             try key.keep(for: group.volumes, paths)
             return key
         }
-        throw Complaint(
+        throw CommandError(
             "this host lacks the key of \(group.title)'s backups, and no other host gives it out",
             fix:
                 "name the key that mesh apply has printed: RESTIC_PASSWORD=… for a restore, password: in the file"
@@ -106,7 +107,7 @@ package struct BackupKey {
         guard peer.mayRun(group.workloads), let settings = group.backups.first,
             let key = held(settings, of: group.volumes[0], paths)
         else {
-            throw Complaint(
+            throw CommandError(
                 "it has no key of \(group.title) for \(peer.host)", fix: "see mesh invite --may-run")
         }
         return .bytes(Array(key.text.utf8))

@@ -14,30 +14,32 @@ package struct BackupKeyChoice {
     private let applied: [WorkloadSpec]
 
     package init(applied: [WorkloadSpec], _ paths: MeshPaths) {
-        (self.applied, self.paths) = (applied, paths)
+        self.applied = applied
+        self.paths = paths
     }
 
     /// Gives a spec the id of its key: the former one, that of its place, or a new one that is printed.
     ///
-    /// - Parameter isTrial: nothing is made or written.
-    package mutating func settle(_ spec: inout WorkloadSpec, after former: WorkloadSpec?, isTrial: Bool)
+    /// - Parameter isDryRun: nothing is made or written.
+    package mutating func settle(_ spec: inout WorkloadSpec, after former: WorkloadSpec?, isDryRun: Bool)
         throws
     {
-        guard let settings = spec.place.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty else {
+        guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
+        else {
             return
         }
-        let before = former?.place.data.backup
+        let before = former?.placement.data.backup
         let shared = before?.repository == settings.repository ? nil : keyOfPlace(of: spec)
         if shared == nil, let id = before?.keyID, !id.isEmpty {
-            spec.place.data.backup?.keyID = id
+            spec.placement.data.backup?.keyID = id
             others.append(spec)
             return
         }
         let password = before.flatMap { $0.password.isEmpty ? nil : BackupKey(text: $0.password) }
         let known = shared?.key ?? password ?? BackupKey.last(of: spec.volumes, paths)
         let key = try known ?? BackupKey.random()
-        spec.place.data.backup?.keyID = key.id
-        guard !isTrial else { return }
+        spec.placement.data.backup?.keyID = key.id
+        guard !isDryRun else { return }
         try key.keep(for: spec.volumes, paths)
         others.append(spec)
         if let shared {
@@ -54,8 +56,8 @@ package struct BackupKeyChoice {
     /// Nil where no other workload backs up there with a key that this host has.
     private mutating func keyOfPlace(of spec: WorkloadSpec) -> (key: BackupKey, owner: WorkloadName)? {
         for other in others where other.workload != spec.workload {
-            guard let settings = other.place.data.backup,
-                settings.repository == spec.place.data.backup?.repository,
+            guard let settings = other.placement.data.backup,
+                settings.repository == spec.placement.data.backup?.repository,
                 settings.host == nil || other.workload.namespace == spec.workload.namespace,
                 let volume = other.volumes.first, let key = BackupKey.held(settings, of: volume, paths)
             else { continue }

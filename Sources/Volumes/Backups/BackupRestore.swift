@@ -10,25 +10,28 @@ import Workloads
 package enum BackupRestore {
     /// - Parameter repository: nil for that of the service's order.
     /// - Returns: the volumes, and the backup's age in seconds.
-    package static func restore(_ volume: KeptVolume, from repository: String?, _ place: MeshDirectories)
+    package static func restore(
+        _ volume: ManagedVolume, from repository: String?, _ directories: MeshDirectories
+    )
         throws -> (
-            volumes: [KeptVolume], age: Int
+            volumes: [ManagedVolume], age: Int
         )
     {
-        let paths = place.paths
+        let paths = directories.paths
         let typed = getenv("RESTIC_PASSWORD").flatMap {
             $0[0] == 0 ? nil : BackupKey(text: String(cString: $0))
         }
         let restic = try restic(of: volume, repository, typed, paths)
         try restic.chooseKeyFile()
         guard let backup = try restic.newest(of: volume.title) else {
-            throw Complaint("the repository has no backup of \(volume.title)", fix: "check the names of both")
+            throw CommandError(
+                "the repository has no backup of \(volume.title)", fix: "check the names of both")
         }
-        let volumes = backup.volumes.map { KeptVolume($0, in: paths) }.filter {
+        let volumes = backup.volumes.map { ManagedVolume($0, in: paths) }.filter {
             $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil
         }
         for volume in volumes {
-            try volume.refuseRunning(place)
+            try volume.refuseRunning(directories)
             try volume.refuseMounted()
         }
         let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
@@ -36,11 +39,11 @@ package enum BackupRestore {
         let tree = try restic.restore(backup, into: store)
         guard volumes.allSatisfy({ FileStatus("\(tree)/\($0.name)", followsLink: false)?.isLink == false })
         else {
-            throw Complaint(
+            throw CommandError(
                 "the backup \(backup.id.prefix(8)) lacks a volume that it names",
                 fix: "look at it with restic")
         }
-        try DiskRoom.sync(store.folder)
+        try DiskSpace.sync(store.directory)
         // The next backups go on with it.
         try typed?.keep(for: volumes.map(\.title), paths)
         for volume in volumes { try volume.take(from: tree, paths) }
@@ -50,7 +53,7 @@ package enum BackupRestore {
     /// Starts the service here where its home was given up.
     ///
     /// - Returns: a line about it, or about the next step; empty where no service waits.
-    package static func resume(_ volume: KeptVolume, _ paths: MeshPaths) throws -> String {
+    package static func resume(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths),
             let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
             try !HostDuty.isAlive(group.home, hosts)
@@ -69,7 +72,7 @@ package enum BackupRestore {
 
     /// - Parameter typed: the key in place of the service's.
     private static func restic(
-        of volume: KeptVolume, _ repository: String?, _ typed: BackupKey?, _ paths: MeshPaths
+        of volume: ManagedVolume, _ repository: String?, _ typed: BackupKey?, _ paths: MeshPaths
     )
         throws -> Restic
     {
@@ -82,12 +85,12 @@ package enum BackupRestore {
                 try BackupSettings.repository(repository)
             }
         } else if group == nil {
-            throw Complaint(
+            throw CommandError(
                 "no service that is known here backs \(volume.title) up",
                 fix: "name the place: RESTIC_PASSWORD=… mesh volume restore --backup \(volume.title) PLACE")
         }
         guard let key = try typed ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
-            throw Complaint(
+            throw CommandError(
                 "the backups' key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }
         return try Restic(settings, key: key, for: volume.title, paths)

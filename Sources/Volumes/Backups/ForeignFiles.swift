@@ -69,8 +69,8 @@ struct ForeignFiles {
         return nil
     }
 
-    private func damage(_ name: String) -> Complaint {
-        Complaint(
+    private func damage(_ name: String) -> CommandError {
+        CommandError(
             "\(directory.path)/\(name) is damaged, or was changed while it was read",
             fix: "check that disk, and run restic check there")
     }

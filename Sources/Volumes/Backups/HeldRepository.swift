@@ -1,5 +1,5 @@
 // `to: host:NAME`, on that host: a repository of restic that it keeps for another host's service. It needs no key, and its
-// folder is an ordinary repository.
+// directory is an ordinary repository.
 
 import Glibc
 import HostClient
@@ -10,42 +10,44 @@ import SystemIO
 import Workloads
 
 package struct HeldRepository {
-    private let folder: String
+    private let directory: String
     /// Receives a file until it is whole.
     private let draft: String
     private let paths: MeshPaths
 
-    static func folder(of volume: String, keyID: String, _ paths: MeshPaths) -> String {
-        "\(paths.backupsFolder)/\(KeptVolume(volume, in: paths).namespace)/\(keyID)"
+    static func directory(of volume: String, keyID: String, _ paths: MeshPaths) -> String {
+        "\(paths.backupsDirectory)/\(ManagedVolume(volume, in: paths).namespace)/\(keyID)"
     }
 
     /// Answers requests until the other host hangs up. The home may write, and any host that may run the service may read.
     package static func serve(_ volume: String, keyID: String, over link: HostLink, _ hosts: DomainHosts)
         throws
     {
-        let (group, paths) = (try hosts.group(withVolume: volume), hosts.runner.paths)
+        let group = try hosts.group(withVolume: volume)
+        let paths = hosts.runner.paths
         guard let settings = group.backups.first, settings.host == ImageHost.ownName(paths),
             link.peer.mayRun(group.workloads)
         else {
-            throw Complaint(
+            throw CommandError(
                 "it keeps no backups of \(volume) for \(link.peer.host)",
                 fix: "see the service's backup: and mesh hosts")
         }
         // An outline has no hash of a password.
-        let owner = group.members.first { $0.spec.place.data.backup != nil }
+        let owner = group.members.first { $0.spec.placement.data.backup != nil }
         let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
         guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == BackupKey.id(of: settings) else {
-            throw Complaint("its backups of \(volume) have another key", fix: "check RESTIC_PASSWORD")
+            throw CommandError("its backups of \(volume) have another key", fix: "check RESTIC_PASSWORD")
         }
-        let folder = folder(of: group.volumes[0], keyID: keyID, paths)
+        let directory = directory(of: group.volumes[0], keyID: keyID, paths)
         let repository = HeldRepository(
-            folder: folder, draft: "\(folder)/.coming-\(VolumeRecords.key(of: group.volumes))", paths: paths)
+            directory: directory, draft: "\(directory)/.coming-\(VolumeRecords.key(of: group.volumes))",
+            paths: paths)
         try link.send(.done)
         while let head = try? link.receive(atMost: 2 * RepositoryRequest.headBytesMaximum) {
             guard let request = RepositoryRequest(parsing: head) else { throw HostMessage.unexpected }
             let body = try link.receive(atMost: request.bodyBytes)
             guard [.get, .head].contains(request.method) || link.peer.host == group.home else {
-                throw Complaint(
+                throw CommandError(
                     "its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
             }
             try link.send(.bytes(try repository.answer(request, body)))
@@ -55,28 +57,31 @@ package struct HeldRepository {
     private func answer(_ request: RepositoryRequest, _ body: [UInt8]) throws -> [UInt8] {
         switch (request.method, request.subject) {
         case (.post, .repository):
-            for kind in RepositoryRequest.kinds { try PrivateFolder.make("\(folder)/\(kind)", in: paths) }
-            try DiskRoom.sync(folder)
+            for kind in RepositoryRequest.kinds {
+                try PrivateDirectory.make("\(directory)/\(kind)", in: paths)
+            }
+            try DiskSpace.sync(directory)
         case (.get, .list(let kind)):
             return response(
                 fields: ["Content-Type: application/vnd.x.restic.rest.v2"], body: Array("\(list(kind))".utf8))
-        case (.get, .file(let name)), (.head, .file(let name)): return try read("\(folder)/\(name)", request)
+        case (.get, .file(let name)), (.head, .file(let name)):
+            return try read("\(directory)/\(name)", request)
         case (.post, .file(let name)): try write(body, to: name)
         case (.delete, .file(let name)) where name.hasPrefix("keys/"):
-            try RepositoryDirectory(path: folder).setAside(key: String(name.dropFirst(5)))
-        case (.delete, .file(let name)): unlink("\(folder)/\(name)")
+            try RepositoryDirectory(path: directory).setAside(key: String(name.dropFirst(5)))
+        case (.delete, .file(let name)): unlink("\(directory)/\(name)")
         default: return response("405 Method Not Allowed")
         }
         return response()
     }
 
     private func list(_ kind: String) -> JSON {
-        let top = "\(folder)/\(kind)"
+        let top = "\(directory)/\(kind)"
         return .list(
-            (kind == "data" ? entries(of: top).map { "\(top)/\($0)" } : [top]).flatMap { folder in
-                entries(of: folder).map { name -> JSON in
+            (kind == "data" ? entries(of: top).map { "\(top)/\($0)" } : [top]).flatMap { directory in
+                entries(of: directory).map { name -> JSON in
                     .object([
-                        "name": .text(name), "size": .number(FileStatus("\(folder)/\(name)")?.size ?? 0),
+                        "name": .text(name), "size": .number(FileStatus("\(directory)/\(name)")?.size ?? 0),
                     ])
                 }
             })
@@ -88,24 +93,25 @@ package struct HeldRepository {
         let file = try CopiedFile(path, O_RDONLY)
         guard let range = request.range else { return response(body: try file.read(size, at: 0)) }
         guard range.lowerBound < size else { return response("416 Range Not Satisfiable") }
-        let (first, last) = (range.lowerBound, min(range.upperBound, size - 1))
+        let first = range.lowerBound
+        let last = min(range.upperBound, size - 1)
         return response(
             "206 Partial Content", fields: ["Content-Range: bytes \(first)-\(last)/\(size)"],
             body: try file.read(last - first + 1, at: first))
     }
 
     private func write(_ body: [UInt8], to name: String) throws {
-        let path = "\(folder)/\(name)"
+        let path = "\(directory)/\(name)"
         // Each file but the first is named by its hash, so none can be replaced by another.
         guard name == "config" ? FileStatus(path) == nil : name.hasSuffix(SHA256.hash(body).hex) else {
-            throw Complaint("\(name) doesn't fit its repository", fix: "try again")
+            throw CommandError("\(name) doesn't fit its repository", fix: "try again")
         }
         // Older backups can't be removed without a lock and a new index.
-        if name.hasPrefix("data/") { try DiskRoom.need(body.count, at: folder) }
-        let parent = FilePath.folder(of: path)
-        try PrivateFolder.make(parent, in: paths)
+        if name.hasPrefix("data/") { try DiskSpace.need(body.count, at: directory) }
+        let parent = FilePath.directory(of: path)
+        try PrivateDirectory.make(parent, in: paths)
         try KeyFiles.replace(path, body, draft: draft)
-        try DiskRoom.syncOne(Directory.parent(of: parent))
+        try DiskSpace.syncOne(Directory.parent(of: parent))
     }
 
     private func response(

@@ -42,7 +42,7 @@ struct RepositoryDirectory: RepositoryFiles {
         // Another host may have just done it.
         guard Durable.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])") || errno == ENOENT
         else {
-            throw DiskRoom.failure(aside)
+            throw DiskSpace.failure(aside)
         }
     }
 
@@ -63,7 +63,9 @@ final class HeldRepositoryFiles: RepositoryFiles {
     private var link: HostLink?
 
     init(on host: String, volume: String, keyID: String, _ paths: MeshPaths) {
-        (self.host, request, self.paths) = (host, .repository(volume: volume, keyID: keyID), paths)
+        self.host = host
+        request = .repository(volume: volume, keyID: keyID)
+        self.paths = paths
     }
 
     func read(_ name: String) throws -> [UInt8]? { try ask(.get, name) }
@@ -77,7 +79,7 @@ final class HeldRepositoryFiles: RepositoryFiles {
 
     /// - Returns: the body; nil for any status but 200.
     private func ask(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
-        let response = try Complaint.at(host) {
+        let response = try CommandError.at(host) {
             let open = try link ?? RepositoryRelay.open(request, at: host, paths)
             link = open
             try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))

@@ -19,17 +19,18 @@ final class RepositoryRelay {
     private let process: pid_t?
     /// Brings the child's failure.
     private let stream: FramedStream
-    private var knownFailure: Complaint?
+    private var knownFailure: CommandError?
 
     init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.ofVolumes(paths), try HostDuty.isAlive(host, hosts) else {
-            throw Complaint(
+            throw CommandError(
                 "\(host), which keeps the backups, is no host that answers", fix: "see mesh hosts")
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
-        let link = try Complaint.at(host) { try RepositoryRelay.open(request, at: host, paths) }
+        let link = try CommandError.at(host) { try RepositoryRelay.open(request, at: host, paths) }
         guard let (listener, boundPort) = Socket.listening(onPort: 0, isLoopback: true) else {
-            throw Complaint("no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
+            throw CommandError(
+                "no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
         }
         defer { close(listener) }
         let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
@@ -39,12 +40,16 @@ final class RepositoryRelay {
             signal(SIGPIPE, SIG_IGN)
             do { while true { try RepositoryRelay.relay(listener, token, link) } } catch {
                 try? other.send(
-                    HostMessage.refused(what: Complaint(error).what, fix: Complaint(error).fix).encoded())
+                    HostMessage.refused(what: CommandError(error).what, fix: CommandError(error).fix)
+                        .encoded())
             }
             return 1
         }
         close(other.descriptor)
-        (self.host, self.link, process, stream) = (host, link, child, own)
+        self.host = host
+        self.link = link
+        process = child
+        stream = own
         repository = "rest:http://127.0.0.1:\(boundPort)/\(token)/"
     }
 
@@ -70,13 +75,13 @@ final class RepositoryRelay {
     }
 
     /// Why it has ended; nil while it works.
-    var failure: Complaint? {
+    var failure: CommandError? {
         guard knownFailure == nil, Poll.hasInput(stream.descriptor) else { return knownFailure }
-        knownFailure = Complaint("the relay to \(host) has ended", fix: "try again")
+        knownFailure = CommandError("the relay to \(host) has ended", fix: "try again")
         if case .refused(let what, let fix)? = try? HostMessage(
             canonical: try stream.receive(atMost: 1 << 16))
         {
-            knownFailure = Complaint("\(host): \(what)", fix: fix)
+            knownFailure = CommandError("\(host): \(what)", fix: fix)
         }
         return knownFailure
     }

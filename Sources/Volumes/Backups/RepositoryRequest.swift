@@ -18,7 +18,7 @@ struct RepositoryRequest: Equatable {
     enum Subject: Equatable {
         case repository
         case list(kind: String)
-        /// Its path in the repository's folder.
+        /// Its path in the repository's directory.
         case file(String)
     }
 
@@ -37,7 +37,9 @@ struct RepositoryRequest: Equatable {
         guard let token = parts.first, let subject = RepositoryRequest.subject(Array(parts[1...])) else {
             return nil
         }
-        (self.method, self.token, self.subject) = (method, token, subject)
+        self.method = method
+        self.token = token
+        self.subject = subject
         if let length = message.fields["content-length"] {
             guard let count = Int(length),
                 (0...RepositoryRequest.bodyBytesMaximum).contains(count)

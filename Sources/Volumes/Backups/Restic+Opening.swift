@@ -19,25 +19,27 @@ extension Restic {
     /// Opens the repository for a backup, and makes it where the place has never had one.
     ///
     /// - Returns: its id.
-    func open(at place: BackupPlace) throws -> String {
+    func open(at destination: BackupDestination) throws -> String {
         let id = try inTurn { scratch in
             var failure: (any Error)?
             if try files?.read("config") != nil {
                 try refuseUnwritable()
-                return try enter(place, scratch)
+                return try enter(destination, scratch)
             } else if files == nil {
-                do { return try enter(place, scratch) } catch { failure = error }
+                do { return try enter(destination, scratch) } catch { failure = error }
             }
-            guard !place.hadRepository else { throw place.loss(failure.map { Complaint($0).what }) }
+            guard !destination.hadRepository else {
+                throw destination.loss(failure.map { CommandError($0).what })
+            }
             try refuseUnwritable()
-            do { try make(afterSeconds: place.turnSeconds) } catch {
+            do { try make(afterSeconds: destination.turnSeconds) } catch {
                 // Another host may have been quicker.
-                guard let id = try? enter(place, scratch) else { throw failure ?? error }
+                guard let id = try? enter(destination, scratch) else { throw failure ?? error }
                 return id
             }
-            return try enter(place, scratch)
+            return try enter(destination, scratch)
         }
-        try place.refuse(other: id)
+        try destination.refuse(other: id)
         return id
     }
 
@@ -47,20 +49,20 @@ extension Restic {
     }
 
     private func refuseUnwritable() throws {
-        guard let folder else { return }
-        var existing = folder
+        guard let directory else { return }
+        var existing = directory
         while FileStatus(existing) == nil, existing.count > 1 {
-            existing = FilePath.folder(of: existing)
+            existing = FilePath.directory(of: existing)
         }
         guard access(existing, W_OK | X_OK) != 0 else { return }
-        throw Complaint(
-            "\(folder) can't be written: \(errorText(errno))",
-            fix: errno == EACCES ? "as root: install -d -o \(geteuid()) \(folder)" : "check its disk")
+        throw CommandError(
+            "\(directory) can't be written: \(errorText(errno))",
+            fix: errno == EACCES ? "as root: install -d -o \(geteuid()) \(directory)" : "check its disk")
     }
 
     /// Hosts that mount one directory agree by a lock in it. At other places they take turns by their names.
     private func make(afterSeconds wait: Int) throws {
-        guard let folder else {
+        guard let directory else {
             let deadline = monotonicMilliseconds() + wait * 1_000
             while monotonicMilliseconds() < deadline {
                 sleep(2)
@@ -69,27 +71,31 @@ extension Restic {
             try command.run(["init"])
             return
         }
-        _ = try? Directory.make(folder, parentMode: 0o777)
-        try RepositoryDirectory(path: folder).locked {
-            if FileStatus(folder + "/config") == nil { try command.run(["init"]) }
+        _ = try? Directory.make(directory, parentMode: 0o777)
+        try RepositoryDirectory(path: directory).locked {
+            if FileStatus(directory + "/config") == nil { try command.run(["init"]) }
         }
     }
 
     private func identity(by command: ResticCommand) throws -> String {
         guard let id = JSON(parsing: try command.run(["cat", "config", "--no-lock"]))?["id"].text else {
-            throw Complaint("restic doesn't tell the repository's id", fix: "install restic 0.14 or later")
+            throw CommandError("restic doesn't tell the repository's id", fix: "install restic 0.14 or later")
         }
         return id
     }
 
     /// - Returns: the repository's id.
-    private func enter(_ place: BackupPlace, _ scratch: SnapshotStore) throws -> String {
+    private func enter(_ destination: BackupDestination, _ scratch: SnapshotStore) throws -> String {
         func repairedIdentity() throws -> String {
-            command.keyHint = try repair(at: place, scratch)
+            command.keyHint = try repair(at: destination, scratch)
             return try identity(by: command)
         }
         do { return try repairedIdentity() } catch {
-            guard try place.otherKeys().contains(where: { try addOwnKey(by: $0, at: place, scratch) }) else {
+            guard
+                try destination.otherKeys().contains(where: {
+                    try addOwnKey(by: $0, at: destination, scratch)
+                })
+            else {
                 throw error
             }
             return try repairedIdentity()
@@ -111,13 +117,13 @@ extension Restic {
         else { return nil }
         func opens(_ chosen: [String]) throws -> Bool {
             scratch.remove()
-            try PrivateFolder.make(scratch.folder + "/keys", in: paths)
-            try FileContent.write(config, to: scratch.folder + "/config")
+            try PrivateDirectory.make(scratch.directory + "/keys", in: paths)
+            try FileContent.write(config, to: scratch.directory + "/config")
             for name in chosen {
                 try FileContent.write(
-                    try files.read("keys/" + name) ?? [], to: "\(scratch.folder)/keys/\(name)")
+                    try files.read("keys/" + name) ?? [], to: "\(scratch.directory)/keys/\(name)")
             }
-            let trial = ResticCommand(repository: scratch.folder, key: key, keyHint: chosen[0])
+            let trial = ResticCommand(repository: scratch.directory, key: key, keyHint: chosen[0])
             return (try? identity(by: trial)) != nil
         }
         guard let fitting = try names.first(where: { try opens([$0]) }) else { return nil }
@@ -129,14 +135,16 @@ extension Restic {
     }
 
     /// - Returns: the key file that fits, where there is a choice.
-    private func repair(at place: BackupPlace, _ scratch: SnapshotStore) throws -> String? {
+    private func repair(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String? {
         guard let files, let (fitting, unfit) = try keyFiles(for: command.key, scratch) else { return nil }
         command.keyHint = fitting
         // The second master key may have another password. A host that keeps backups for others never replaces a config.
-        if let folder, !unfit.isEmpty || !place.wasOpened {
-            let count = try ForeignFiles(directory: RepositoryDirectory(path: folder), command: command)
+        if let directory, !unfit.isEmpty || !destination.wasOpened {
+            let count = try ForeignFiles(directory: RepositoryDirectory(path: directory), command: command)
                 .setAside()
-            if count > 0 { AgentLog.write("\(folder): \(count) files of another master key are set aside") }
+            if count > 0 {
+                AgentLog.write("\(directory): \(count) files of another master key are set aside")
+            }
         }
         guard !unfit.isEmpty else { return fitting }
         for name in unfit { try files.setAside(key: name) }
@@ -149,19 +157,21 @@ extension Restic {
     /// Lets this service's key open a repository that another service of the project has made.
     ///
     /// - Returns: false where the other key doesn't open it either, or has done this before.
-    private func addOwnKey(by other: BackupKey, at place: BackupPlace, _ scratch: SnapshotStore) throws
+    private func addOwnKey(by other: BackupKey, at destination: BackupDestination, _ scratch: SnapshotStore)
+        throws
         -> Bool
     {
-        let (own, user) = (command, "mesh-\(command.key.id)")
+        let own = command
+        let user = "mesh-\(command.key.id)"
         defer { command = own }
         command.key = other
-        command.keyHint = try repair(at: place, scratch)
+        command.keyHint = try repair(at: destination, scratch)
         guard let list = try? command.run(["key", "list", "--json", "--no-lock"]),
             JSON(parsing: list)?.list.contains(where: { $0["userName"].text == user }) == false
         else { return false }
         try scratch.make()
-        try FileContent.write(Array(own.key.text.utf8), to: scratch.folder + "/key")
-        try runBesideOthers(["key", "add", "--user", user, "--new-password-file", scratch.folder + "/key"])
+        try FileContent.write(Array(own.key.text.utf8), to: scratch.directory + "/key")
+        try runBesideOthers(["key", "add", "--user", user, "--new-password-file", scratch.directory + "/key"])
         return true
     }
 }

@@ -1,4 +1,4 @@
-// A repository of restic. Each backup in it has a service's volumes as folders at its top, and their names as its tags.
+// A repository of restic. Each backup in it has a service's volumes as directories at its top, and their names as its tags.
 //
 // Several services may share one. On one host their commands take turns, and a command waits for the locks of other hosts.
 
@@ -30,31 +30,34 @@ final class Restic {
     init(_ settings: BackupSettings, key: BackupKey, for volume: String, _ paths: MeshPaths) throws {
         guard
             ProgramSearch.find(
-                "restic", folder: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "") != nil
+                "restic", directory: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "") != nil
         else {
-            throw Complaint("backups need restic, which isn't installed", fix: "as root: apt install restic")
+            throw CommandError(
+                "backups need restic, which isn't installed", fix: "as root: apt install restic")
         }
-        (self.settings, self.paths) = (settings, paths)
+        self.settings = settings
+        self.paths = paths
         command = ResticCommand(repository: settings.repository, key: key, variables: settings.variables)
         if let host = settings.host {
-            command.repository = HeldRepository.folder(of: volume, keyID: key.id, paths)
+            command.repository = HeldRepository.directory(of: volume, keyID: key.id, paths)
             // A host that has left its domain still has the backups that it kept there.
             func isKnown() throws -> Bool {
                 try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
             }
             if host != ImageHost.ownName(paths), try isKnown() || FileStatus(command.repository) == nil {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
-                (command.relay, command.repository) = (relay, relay.repository)
+                command.relay = relay
+                command.repository = relay.repository
                 files = HeldRepositoryFiles(on: host, volume: volume, keyID: key.id, paths)
             }
         }
-        if let folder { files = RepositoryDirectory(path: folder) }
+        if let directory { files = RepositoryDirectory(path: directory) }
     }
 
-    /// Nil where it is no folder of this host.
-    var folder: String? { command.repository.hasPrefix("/") ? command.repository : nil }
+    /// Nil where it is no directory of this host.
+    var directory: String? { command.repository.hasPrefix("/") ? command.repository : nil }
 
-    /// Waits until no other process of this host works at the place. The store's folder is for temporary files.
+    /// Waits until no other process of this host works at the place. The store's directory is for temporary files.
     func inTurn<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
         let turn = try SnapshotStore(.repository, of: [settings.repository], in: paths)
         defer { turn.remove() }
@@ -69,17 +72,19 @@ final class Restic {
         let words = ["backup", "--host", "mesh", "--tag", volumes.joined(separator: ","), "--"] + names
         try inTurn { _ in
             do { try runBesideOthers(words, in: tree) } catch {
-                guard let folder, isFull else { throw error }
+                guard let directory, isFull else { throw error }
                 // Half a backup must not keep the disk full.
                 _ = try? command.run(["prune"])
-                throw Complaint(
-                    "the disk of \(folder) is too full for the backup: \(Complaint(error).what)",
+                throw CommandError(
+                    "the disk of \(directory) is too full for the backup: \(CommandError(error).what)",
                     fix: "make room there, or lower keep:")
             }
         }
     }
 
-    private var isFull: Bool { folder.map { (try? DiskRoom.need(Restic.packBytes, at: $0)) == nil } ?? false }
+    private var isFull: Bool {
+        directory.map { (try? DiskSpace.need(Restic.packBytes, at: $0)) == nil } ?? false
+    }
 
     /// Needs the repository alone. While another host works in it, a few older backups stay until the next time.
     func forgetOlder(_ volumes: [String], keeping count: UInt64) throws {
@@ -109,17 +114,17 @@ final class Restic {
         }
     }
 
-    /// Restores a backup into a store's folder `tree`, and compares each file with its hashes. Nothing else can be written.
+    /// Restores a backup into a store's directory `tree`, and compares each file with its hashes. Nothing else can be written.
     func restore(_ backup: Backup, into store: SnapshotStore) throws -> String {
         store.remove()
         try store.make()
-        let tree = store.folder + "/tree"
+        let tree = store.directory + "/tree"
         try inTurn { _ in
             let facts = try runBesideOthers(["stats", "--json", "--no-lock", "--", backup.id])
-            try DiskRoom.need(Int(JSON(parsing: facts)?["total_size"].integer ?? 0), at: store.folder)
+            try DiskSpace.need(Int(JSON(parsing: facts)?["total_size"].integer ?? 0), at: store.directory)
             try runBesideOthers(
                 ["restore", "--no-lock", "--verify", "--target", tree, "--", backup.id],
-                writingTo: store.folder)
+                writingTo: store.directory)
         }
         return tree
     }
@@ -127,11 +132,11 @@ final class Restic {
     // MARK: Locks of other hosts
 
     @discardableResult
-    func runBesideOthers(_ words: [String], in folder: String = "/", writingTo only: String? = nil) throws
+    func runBesideOthers(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
         -> [UInt8]
     {
-        if let output = try run(words, in: folder, writingTo: only, waitingSeconds: 600) { return output }
-        throw Complaint(
+        if let output = try run(words, in: directory, writingTo: only, waitingSeconds: 600) { return output }
+        throw CommandError(
             "restic \(words[0]): another program has kept the repository locked for 10 minutes",
             fix: "wait for it; the lock of a lost host ends after 30 minutes")
     }
@@ -140,7 +145,7 @@ final class Restic {
     ///
     /// - Returns: nil where the repository is still locked after that time.
     private func run(
-        _ words: [String], in folder: String = "/", writingTo only: String? = nil, waitingSeconds: Int
+        _ words: [String], in directory: String = "/", writingTo only: String? = nil, waitingSeconds: Int
     ) throws -> [UInt8]? {
         let takesLock = !words.contains("--no-lock")
         let deadline = monotonicMilliseconds() + waitingSeconds * 1_000
@@ -149,7 +154,7 @@ final class Restic {
         while true {
             // Those of a process that was killed.
             if takesLock { _ = try? command.run(["unlock"]) }
-            let run = try command.attempt(words, in: folder, writingTo: only)
+            let run = try command.attempt(words, in: directory, writingTo: only)
             if run.hasSucceeded { return run.output }
             let failure = command.failure(of: run, words[0])
             guard command.relay?.failure == nil, Restic.lockedCodes.contains(run.status >> 8), !isFull else {

@@ -27,8 +27,9 @@ struct ResticCommand {
 
     /// With the ids of the images. The secrets are variables, which other users can't read.
     ///
-    /// - Parameter only: the one folder that it may write.
-    func attempt(_ words: [String], in folder: String = "/", writingTo only: String? = nil) throws -> ToolRun
+    /// - Parameter only: the one directory that it may write.
+    func attempt(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
+        -> ToolRun
     {
         let own = ["RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": key.text, "TZ": "UTC"]
         let variables = variables.merging(own) { $1 }
@@ -40,24 +41,25 @@ struct ResticCommand {
         defer { for (name, value) in former { _ = value.map { setenv(name, $0, 1) } ?? unsetenv(name) } }
         let confinement = only.map { ["--no-devices", "--only", $0] } ?? []
         let options = ["--no-cache", "--quiet"] + (keyHint.map { ["--key-hint", $0] } ?? [])
-        let start = ["env", "-C", folder] + foreign.map { "--unset=" + $0 } + ["restic"]
-        return try InsideRun.run(confinement + start + options + words, hasStalled: { relay?.failure != nil })
+        let start = ["env", "-C", directory] + foreign.map { "--unset=" + $0 } + ["restic"]
+        return try UserNamespaceRun.run(
+            confinement + start + options + words, hasStalled: { relay?.failure != nil })
     }
 
-    func failure(of run: ToolRun, _ verb: String) -> Complaint {
+    func failure(of run: ToolRun, _ subcommand: String) -> CommandError {
         relay?.failure
-            ?? Complaint(
-                "restic \(verb): \(ResticCommand.cause(in: run.complaints))",
+            ?? CommandError(
+                "restic \(subcommand): \(ResticCommand.cause(in: run.errorOutput))",
                 fix:
                     "check the place; older backups there need their own key, as password: or RESTIC_PASSWORD"
             )
     }
 
     /// The line to show. A stack trace may follow it, in which each function has an indented line with its file.
-    static func cause(in complaints: String) -> String {
-        let lines = complaints.split(separator: "\n")
+    static func cause(in errorOutput: String) -> String {
+        let lines = errorOutput.split(separator: "\n")
         if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
         let trace = lines.firstIndex { $0.hasPrefix("\t") }.map { max(1, $0 - 1) }
-        return ImageTrouble.lastWords(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
+        return ImageToolErrors.lastOutput(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
     }
 }

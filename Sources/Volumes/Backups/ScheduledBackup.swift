@@ -1,5 +1,5 @@
 // `backup:`: a service's volumes go into a repository of restic, from one snapshot. Once a week the newest backup is restored
-// beside them, and the service is started on it (`BackupTrial`).
+// beside them, and the service is started on it (`RestoreCheck`).
 
 import Glibc
 import HostClient
@@ -22,10 +22,12 @@ package struct ScheduledBackup {
     /// Nil where the service asks for none, or has no data here.
     package init?(_ group: VolumeGroup, _ paths: MeshPaths) {
         volumes = group.volumes.filter {
-            FileStatus(KeptVolume($0, in: paths).folder, followsLink: false) != nil
+            FileStatus(ManagedVolume($0, in: paths).directory, followsLink: false) != nil
         }
         guard !volumes.isEmpty, let settings = group.backups.first else { return nil }
-        (self.group, self.settings, self.paths) = (group, settings, paths)
+        self.group = group
+        self.settings = settings
+        self.paths = paths
     }
 
     private var state: VolumeRecord.Backups {
@@ -58,7 +60,8 @@ package struct ScheduledBackup {
             return schedule.isDue(
                 since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: KeyFiles.now()
             ) { _, moment in
-                var (time, parts) = (time_t(moment), tm())
+                var time = time_t(moment)
+                var parts = tm()
                 localtime_r(&time, &parts)
                 return Int64(parts.tm_gmtoff)
             }
@@ -77,7 +80,8 @@ package struct ScheduledBackup {
         defer { store.remove() }
         var isMade = false
         do {
-            let (place, isWanted) = (try BackupPlace(settings, of: group, paths), isForced || isOwed)
+            let place = try BackupDestination(settings, of: group, paths)
+            let isWanted = isForced || isOwed
             if acceptsNewRepository { try place.forget() }
             let restic = try Restic(
                 settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
@@ -93,15 +97,17 @@ package struct ScheduledBackup {
             }
             try note { $0.trouble = "" }
         } catch {
-            try? note { ($0.trouble, $0.isMade) = (String(Complaint(error).description.prefix(500)), isMade) }
+            try? note {
+                ($0.trouble, $0.isMade) = (String(CommandError(error).description.prefix(500)), isMade)
+            }
             throw error
         }
     }
 
     /// - Returns: false where it has found backups, and made none.
     private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
-        for volume in volumes { try KeptVolume(volume, in: paths).refuseBrokenLink() }
-        // A service that was applied anew after a loss must not bury the backup that is about to be restored.
+        for volume in volumes { try ManagedVolume(volume, in: paths).refuseBrokenLink() }
+        // A service that was applied again after a loss must not bury the backup that is about to be restored.
         if !isForced, state.time == 0, let found = try restic.newest(of: volumes[0]) {
             try note {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
@@ -109,24 +115,24 @@ package struct ScheduledBackup {
             return false
         }
         // A database that is still setting itself up wouldn't start from it.
-        if !isForced, state.time == 0 { BackupTrial.awaitOriginals(of: group, paths) }
+        if !isForced, state.time == 0 { RestoreCheck.awaitOriginals(of: group, paths) }
         for member in group.members { try runBefore(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy
         }
-        try restic.backUp(volumes, in: try SnapshotUnpacking.unpack(store.folder))
+        try restic.backUp(volumes, in: try SnapshotUnpacking.unpack(store.directory))
         try note { $0.time = UInt64(clamping: snapshot.time.seconds) }
         return true
     }
 
     /// In the snapshot's place, which has shown that there is room.
     private func tryIfDue(_ restic: Restic, in store: SnapshotStore) throws {
-        let trials = BackupTrial.all(of: group, paths)
+        let trials = RestoreCheck.all(of: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
         // An hour early, or a daily backup would put it off by a day.
         guard WallClock.now() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
         guard let backup = try restic.newest(of: volumes[0]) else {
-            throw Complaint("the repository doesn't list the new backup", fix: "look at it with restic")
+            throw CommandError("the repository doesn't list the new backup", fix: "look at it with restic")
         }
         let tree = try restic.restore(backup, into: store)
         try note { $0.trialTime = UInt64(WallClock.now()) }
@@ -135,7 +141,7 @@ package struct ScheduledBackup {
     }
 
     private func runBefore(of owner: WorkloadSpec) throws {
-        guard let before = owner.place.data.backup?.before, !before.isEmpty,
+        guard let before = owner.placement.data.backup?.before, !before.isEmpty,
             !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
         else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
@@ -144,8 +150,8 @@ package struct ScheduledBackup {
                 owner.workload.description, "sh", "-c", before,
             ])
         guard run.hasSucceeded else {
-            throw Complaint(
-                "its before: has failed: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "its before: has failed: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "try it by mesh exec")
         }
     }
@@ -164,12 +170,12 @@ extension VolumeRecord.Backups {
     /// Backups in another place, or under another key, don't count.
     func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
         var fresh = VolumeRecord.Backups()
-        fresh.place = VolumeRecords.key(of: [settings.repository, BackupKey.id(of: settings)])
-        return place == fresh.place ? self : fresh
+        fresh.location = VolumeRecords.key(of: [settings.repository, BackupKey.id(of: settings)])
+        return location == fresh.location ? self : fresh
     }
 }
 
 extension VolumeGroup {
     /// The settings of all members that ask for backups. The first names the place and the key for the volumes of all.
-    package var backups: [BackupSettings] { members.compactMap(\.spec.place.data.backup) }
+    package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 }

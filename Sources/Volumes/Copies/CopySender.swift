@@ -25,22 +25,26 @@ package struct CopySender {
 
     /// Takes the snapshot.
     package init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
-        let volumes = group.volumes.filter { FileStatus(KeptVolume($0, in: paths).folder) != nil }
+        let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         guard !volumes.isEmpty else {
-            throw Complaint("it has no data of \(group.title)", fix: "start the service first")
+            throw CommandError("it has no data of \(group.title)", fix: "start the service first")
         }
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: tries, paths) else {
             throw Snapshot.tooBusy
         }
-        (self.group, self.paths, self.snapshot) = (group, paths, snapshot)
-        encoded = try FileContent.read(store.folder + "/index", atMost: HostMessage.bytesMaximum)
+        self.group = group
+        self.paths = paths
+        self.snapshot = snapshot
+        encoded = try FileContent.read(store.directory + "/index", atMost: HostMessage.bytesMaximum)
         index = try SnapshotIndex(canonical: encoded)
         let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
-        (record.source, record.workloads) = (group.home, group.workloads)
+        record.source = group.home
+        record.workloads = group.workloads
         record.backups = VolumeRecords(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
-        (record.time, record.bytes) = (UInt64(clamping: snapshot.time.milliseconds), UInt64(index.bytes))
+        record.time = UInt64(clamping: snapshot.time.milliseconds)
+        record.bytes = UInt64(index.bytes)
     }
 
     package func answer(_ hosts: [String]) -> HostMessage {
@@ -49,7 +53,7 @@ package struct CopySender {
 
     package func send(over link: HostLink) throws {
         guard link.peer.mayRun(group.workloads) else {
-            throw Complaint("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+            throw CommandError("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
         var record = record
         record.sourceClock = VolumeRecords.clock
@@ -62,7 +66,7 @@ package struct CopySender {
             guard let node = index.nodes[numbers[0]], node.isFile,
                 numbers.dropFirst().allSatisfy({ $0 < node.blocks })
             else { throw HostMessage.unexpected }
-            let file = try CopiedFile(SnapshotStore.file(numbers[0], in: snapshot.store.folder), O_RDONLY)
+            let file = try CopiedFile(SnapshotStore.file(numbers[0], in: snapshot.store.directory), O_RDONLY)
             for block in numbers.dropFirst().map({ Int($0) }) {
                 try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
             }
@@ -83,7 +87,7 @@ package struct CopySender {
             note("", group, paths)
             return answer
         } catch {
-            note(Complaint(error).description, group, paths)
+            note(CommandError(error).description, group, paths)
             throw error
         }
     }
@@ -93,19 +97,19 @@ package struct CopySender {
     ) throws -> HostMessage {
         var sender: CopySender?
         var served: [String] = []
-        var failures: [Complaint] = []
+        var failures: [CommandError] = []
         for host in group.candidates(among: hosts) where served.count + 1 < group.copies {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
-                try Complaint.at(host) { try current.send(over: try HostLink(to: host, paths)) }
+                try CommandError.at(host) { try current.send(over: try HostLink(to: host, paths)) }
                 served.append(host)
             } catch { failures.append(error) }
         }
         guard let sender, served.count + 1 >= group.copies else {
             let lack = "\(served.count + 1) of \(group.copies) copies are up to date: "
             let reasons = failures.map(\.what).joined(separator: "; ")
-            throw Complaint(
+            throw CommandError(
                 lack + (reasons.isEmpty ? "no further host that answers may have one" : reasons),
                 fix: failures.first?.fix ?? "see mesh hosts, and the service's hosts:")
         }
@@ -145,7 +149,7 @@ package struct CopySender {
 
     /// The file by which a former home knows that another host has all that it had.
     package static func receipt(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
-        SnapshotStore.folder(.own, of: group.volumes, in: paths) + "/moved"
+        SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/moved"
     }
 
     package func receipt(from host: String) -> [UInt8] { BLAKE2b.hash(encoded) + Array(host.utf8) }

@@ -10,10 +10,10 @@ import Workloads
 
 package enum FormerHome {
     /// This host's volumes of an earlier epoch.
-    private static func older(_ group: VolumeGroup, _ paths: MeshPaths) -> [KeptVolume] {
+    private static func older(_ group: VolumeGroup, _ paths: MeshPaths) -> [ManagedVolume] {
         let records = VolumeRecords(paths: paths)
         return group.volumes.filter { records.record(of: $0).map { $0.epoch < group.epoch } ?? false }
-            .map { KeptVolume($0, in: paths) }
+            .map { ManagedVolume($0, in: paths) }
     }
 
     /// Whether this host has such volumes, and the new home has taken over.
@@ -40,13 +40,13 @@ package enum FormerHome {
         // The service may be moving back here meanwhile, which takes the same lock.
         for volume in older(group, paths) {
             try volume.refuseMounted()
-            guard isMoved, FileStatus(volume.folder, followsLink: false)?.isLink == false else {
+            guard isMoved, FileStatus(volume.directory, followsLink: false)?.isLink == false else {
                 try volume.setAside(paths)
                 continue
             }
             // Under another name first: half a volume must never look like a whole one.
-            let run = try InsideRun.run([
-                "mv", "-T", "--", volume.folder, "\(store.folder)/\(volume.name).moved",
+            let run = try UserNamespaceRun.run([
+                "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
             ])
             if run.hasSucceeded { VolumeRecords(paths: paths).forget(volume.title) }
         }
@@ -54,39 +54,40 @@ package enum FormerHome {
     }
 }
 
-extension KeptVolume {
+extension ManagedVolume {
     /// - Parameter title: `NAMESPACE/NAME`.
     package init(_ title: String, in paths: MeshPaths) {
         let namespace = String(title.prefix { $0 != "/" })
         let name = String(title.dropFirst(namespace.count + 1))
-        self.init(namespace: namespace, name: name, folder: paths.volumeFolder(name, of: namespace))
+        self.init(namespace: namespace, name: name, directory: paths.volumeDirectory(name, of: namespace))
     }
 
-    /// Makes the folder of its name in `tree` the volume, and keeps a former one aside.
+    /// Makes the directory of its name in `tree` the volume, and keeps a former one aside.
     func take(from tree: String, _ paths: MeshPaths) throws {
-        let home = FilePath.folder(of: folder)
-        try PrivateFolder.make(home, in: paths)
+        let home = FilePath.directory(of: directory)
+        try PrivateDirectory.make(home, in: paths)
         try setAside(paths)
-        let run = try InsideRun.run(["mv", "-T", "--", "\(tree)/\(name)", folder])
+        let run = try UserNamespaceRun.run(["mv", "-T", "--", "\(tree)/\(name)", directory])
         guard run.hasSucceeded else {
-            throw Complaint(
-                "\(title) can't be made: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "\(title) can't be made: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check the room on the disk")
         }
-        for changed in [home, paths.volumesFolder] { try DiskRoom.syncOne(changed) }
+        for changed in [home, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
     }
 
     /// A free path such as `data@a-20261224-120300`, which no workload can mount.
     func placeAside(_ paths: MeshPaths) -> String {
         let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
-        var place = "\(folder)@\(ImageHost.ownName(paths) ?? "here")-\(time.prefix(8))-\(time.dropFirst(8))"
-        while FileStatus(place, followsLink: false) != nil { place += "+" }
-        return place
+        var location =
+            "\(directory)@\(ImageHost.ownName(paths) ?? "here")-\(time.prefix(8))-\(time.dropFirst(8))"
+        while FileStatus(location, followsLink: false) != nil { location += "+" }
+        return location
     }
 
     func setAside(_ paths: MeshPaths) throws {
-        if FileStatus(folder, followsLink: false) != nil, case let place = placeAside(paths) {
-            guard rename(folder, place) == 0 else { throw DiskRoom.failure(place) }
+        if FileStatus(directory, followsLink: false) != nil, case let place = placeAside(paths) {
+            guard rename(directory, place) == 0 else { throw DiskSpace.failure(place) }
         }
         VolumeRecords(paths: paths).forget(title)
     }

@@ -18,9 +18,11 @@ package struct GroupMove {
     private let hosts: DomainHosts
 
     package init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
-        (self.group, self.host, self.hosts) = (group, host, hosts)
+        self.group = group
+        self.host = host
+        self.hosts = hosts
         guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
-            throw Complaint(
+            throw CommandError(
                 "this host has no operator's key for \(group.title)",
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
         }
@@ -28,21 +30,22 @@ package struct GroupMove {
             let home = try hosts.all().first(where: { $0.hostStatus.host == group.home && $0.isAlive })?
                 .hostStatus
         else {
-            throw Complaint(
+            throw CommandError(
                 "the data of \(group.title) is on \(group.home), which doesn't answer",
                 fix: "mesh ps says how it can start without that host")
         }
         guard home.details.copiesVolumes else {
-            throw Complaint("the release of mesh on \(group.home) doesn't move volumes", fix: "upgrade it")
+            throw CommandError("the release of mesh on \(group.home) doesn't move volumes", fix: "upgrade it")
         }
     }
 
     /// - Returns: what has become of the service.
     package func carryOut() throws -> String {
-        let (volume, paths) = (group.volumes[0], hosts.runner.paths)
-        let target = try Complaint.at(host) { try HostLink(to: host, paths) }
-        try Complaint.at(host) { try target.ask(.prepare(volume: volume)) }
-        let source = try Complaint.at(group.home) { try HostLink(to: group.home, paths) }
+        let volume = group.volumes[0]
+        let paths = hosts.runner.paths
+        let target = try CommandError.at(host) { try HostLink(to: host, paths) }
+        try CommandError.at(host) { try target.ask(.prepare(volume: volume)) }
+        let source = try CommandError.at(group.home) { try HostLink(to: group.home, paths) }
         Notices.send(
             Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
         // Each pass leaves less for the time in which the service is away.
@@ -55,14 +58,14 @@ package struct GroupMove {
         try handOver(source, target)
         for member in group.members where !member.isStopped {
             if case .failed(let why, _) = try hosts.waitUntilPlaced(member.spec.workload) {
-                throw Complaint(
+                throw CommandError(
                     "\(member.spec.workload) has its data on \(host), and doesn't run there: \(why)",
                     fix:
                         "see mesh why \(member.spec.workload), or go back: mesh volume move \(volume) \(group.home)"
                 )
             }
         }
-        let away = Amount.span(milliseconds: monotonicMilliseconds() - begin)
+        let away = Amount.duration(milliseconds: monotonicMilliseconds() - begin)
         return "has moved to \(host) with its data"
             + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
     }
@@ -73,8 +76,9 @@ package struct GroupMove {
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
             return time
         } catch {
-            throw Complaint(
-                "\(group.title) stays on \(group.home): \(Complaint(error).what)", fix: Complaint(error).fix)
+            throw CommandError(
+                "\(group.title) stays on \(group.home): \(CommandError(error).what)",
+                fix: CommandError(error).fix)
         }
     }
 
@@ -82,7 +86,7 @@ package struct GroupMove {
     private func current() throws -> VolumeGroup {
         let now = try hosts.group(withVolume: group.volumes[0])
         guard now.home == group.home, now.volumes == group.volumes else {
-            throw Complaint(
+            throw CommandError(
                 "\(group.title) was changed during its move", fix: "see mesh ps --wide, and try again")
         }
         return now
@@ -91,7 +95,7 @@ package struct GroupMove {
     private func handOver(_ source: HostLink, _ target: HostLink) throws {
         let group = try current()
         let stop = try MoveStop(group, hosts)
-        try Complaint.at(group.home) {
+        try CommandError.at(group.home) {
             try source.ask(.hold(volume: group.volumes[0], orders: stop.resumptions))
         }
         // Ctrl-C could leave the service stopped.
@@ -99,27 +103,28 @@ package struct GroupMove {
         defer { for (number, handler) in handlers { signal(number, handler) } }
         do {
             try stop.stop(hosts)
-            let patience = group.members.map { Int($0.spec.patience.milliseconds) }.max() ?? 0
-            let deadline = monotonicMilliseconds() + patience + 30_000
+            let timeout = group.members.map { Int($0.spec.stopTimeout.milliseconds) }.max() ?? 0
+            let deadline = monotonicMilliseconds() + timeout + 30_000
             let hasEnded = try hosts.runner.wait(deadline: deadline) {
                 if group.claims(on: try HostDuty.hostStatus(of: group.home, hosts)).isEmpty { return true }
                 guard try HostDuty.isAlive(group.home, hosts) else {
-                    throw Complaint(
+                    throw CommandError(
                         "\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
                 }
                 return false
             }
             guard hasEnded else {
-                throw Complaint("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
+                throw CommandError("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
             }
             let time = try send(by: source, isLast: true)
-            try Complaint.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
+            try CommandError.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
         } catch {
             MoveStop.resume(by: stop.resumptions, hosts)
             throw error
         }
         guard try current().members.allSatisfy(\.isStopped) else {
-            throw Complaint("\(group.title) was started on \(group.home) during its move", fix: "try again")
+            throw CommandError(
+                "\(group.title) was started on \(group.home) during its move", fix: "try again")
         }
         try group.rehome(on: host, hosts)
     }
@@ -136,7 +141,9 @@ package struct GroupMove {
             }
             // A budget that lets no instance be missing holds for this, too.
             guard
-                !group.members.contains(where: { !$0.isStopped && $0.spec.place.budget?.spared(of: 1) == 0 })
+                !group.members.contains(where: {
+                    !$0.isStopped && $0.spec.placement.budget?.spared(of: 1) == 0
+                })
             else { continue }
             var reasons = open.isEmpty ? ["mesh: no other host that answers may have \(group.title)"] : []
             for target in open
@@ -145,7 +152,7 @@ package struct GroupMove {
                     let outcome = try GroupMove(group, to: target, hosts).carryOut()
                     Notices.send(Table.visible("mesh: \(group.title) \(outcome)") + "\n")
                     reasons = []
-                } catch { reasons.append("mesh: \(Complaint(error))") }
+                } catch { reasons.append("mesh: \(CommandError(error))") }
             }
             failures += reasons
         }

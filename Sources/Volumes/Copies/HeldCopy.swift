@@ -21,13 +21,14 @@ package struct HeldCopy {
     private let volumes: [String]
     private let paths: MeshPaths
 
-    private var indexFile: String { store.folder + "/index" }
-    private var nextFile: String { store.folder + "/next" }
-    private var journalFile: String { store.folder + "/journal" }
+    private var indexFile: String { store.directory + "/index" }
+    private var nextFile: String { store.directory + "/next" }
+    private var journalFile: String { store.directory + "/journal" }
 
     /// Waits until no other process uses it.
     package init(of volumes: [String], _ paths: MeshPaths) throws {
-        (self.volumes, self.paths) = (volumes, paths)
+        self.volumes = volumes
+        self.paths = paths
         store = try SnapshotStore(.copy, of: volumes, in: paths)
     }
 
@@ -53,7 +54,9 @@ package struct HeldCopy {
         try replay()
         try store.make()
         let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
-        SnapshotStore.sweep(store.folder) { old.nodes[$0]?.isFile == true || new.nodes[$0]?.isFile == true }
+        SnapshotStore.sweep(store.directory) {
+            old.nodes[$0]?.isFile == true || new.nodes[$0]?.isFile == true
+        }
         defer { if FileStatus(nextFile) == nil { unlink(journalFile) } }
         var wanted: [(id: UInt64, blocks: [Int], isNew: Bool)] = []
         for id in new.nodes.keys.sorted() {
@@ -67,26 +70,26 @@ package struct HeldCopy {
             sum + min(file.blocks.count * SnapshotIndex.blockBytes, new.nodes[file.id]?.size ?? 0)
                 * (file.isNew ? 1 : 2)
         }
-        try DiskRoom.need(bytes, at: store.folder)
+        try DiskSpace.need(bytes, at: store.directory)
         try request(wanted.map { [$0.id] + $0.blocks.map { UInt64($0) } })
         // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
         defer {
-            if FileStatus(nextFile) == nil, (try? DiskRoom.need(1, at: store.folder)) == nil {
+            if FileStatus(nextFile) == nil, (try? DiskSpace.need(1, at: store.directory)) == nil {
                 let whole = (try? SnapshotStore.index(indexFile)) ?? old
-                SnapshotStore.sweep(store.folder) { whole.nodes[$0]?.isFile == true }
+                SnapshotStore.sweep(store.directory) { whole.nodes[$0]?.isFile == true }
             }
         }
         let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         for (id, blocks, isNew) in wanted {
             guard let node = new.nodes[id] else { continue }
-            let file = isNew ? try CopiedFile(SnapshotStore.file(id, in: store.folder), O_WRONLY) : journal
+            let file = isNew ? try CopiedFile(SnapshotStore.file(id, in: store.directory), O_WRONLY) : journal
             for block in blocks {
                 let content = try next()
                 guard content.count == node.length(of: block),
                     content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
                 else {
-                    throw Complaint(
+                    throw CommandError(
                         "a block doesn't match its hash", fix: "check the disk of the volume's host")
                 }
                 try file.write(content, at: isNew ? block * SnapshotIndex.blockBytes : end)
@@ -95,26 +98,26 @@ package struct HeldCopy {
         }
         // The replay must not run out of room with half of the blocks in place.
         for (id, blocks, isNew) in wanted where !isNew {
-            let file = try? CopiedFile(SnapshotStore.file(id, in: store.folder), O_WRONLY)
+            let file = try? CopiedFile(SnapshotStore.file(id, in: store.directory), O_WRONLY)
             for block in blocks {
                 try file?.reserve(new.nodes[id]?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
             }
         }
-        try sync(wanted.filter(\.isNew).map(\.id), and: [journalFile, store.folder + "/files"])
+        try sync(wanted.filter(\.isNew).map(\.id), and: [journalFile, store.directory + "/files"])
         try KeyFiles.replace(nextFile, encoded)
         try replay()
     }
 
     /// Writes the record of the snapshot that it now is.
     package func publish(_ record: VolumeRecord) throws {
-        try HeldLog(of: volumes, paths).begin(after: record, in: store.folder)
+        try HeldLog(of: volumes, paths).begin(after: record, in: store.directory)
     }
 
     /// Makes a new file, or keeps what an earlier transfer has brought of it.
     ///
     /// - Returns: an index with that file as it is now.
     private func begin(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex {
-        let path = SnapshotStore.file(id, in: store.folder)
+        let path = SnapshotStore.file(id, in: store.directory)
         var node = wanted
         node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
         let file = try CopiedFile(path, O_RDWR | O_CREAT)
@@ -134,13 +137,14 @@ package struct HeldCopy {
         let new = try SnapshotStore.index(nextFile)
         let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
         let journal = try CopiedFile(journalFile, O_RDONLY)
-        var (offset, changed) = (0, [UInt64]())
+        var offset = 0
+        var changed = [UInt64]()
         for id in new.nodes.keys.sorted() {
             guard let node = new.nodes[id], node.isFile else { continue }
             let former = old.nodes[id].flatMap { $0.isFile ? $0 : nil }
             let blocks = former == nil ? [] : new.changedBlocks(of: id, since: old)
             guard !blocks.isEmpty || former?.size != node.size else { continue }
-            let path = SnapshotStore.file(id, in: store.folder)
+            let path = SnapshotStore.file(id, in: store.directory)
             guard !blocks.isEmpty || former != nil || FileStatus(path)?.size != node.size else { continue }
             let file = try CopiedFile(path, O_WRONLY)
             try file.resize(node.size)
@@ -152,15 +156,15 @@ package struct HeldCopy {
             changed.append(id)
         }
         try sync(changed, and: [])
-        guard Durable.rename(nextFile, to: indexFile) else { throw DiskRoom.failure(indexFile) }
+        guard Durable.rename(nextFile, to: indexFile) else { throw DiskSpace.failure(indexFile) }
         unlink(journalFile)
-        SnapshotStore.sweep(store.folder) { new.nodes[$0]?.isFile == true }
+        SnapshotStore.sweep(store.directory) { new.nodes[$0]?.isFile == true }
     }
 
     private func sync(_ files: [UInt64], and others: [String]) throws {
-        guard files.count <= 256 else { return try DiskRoom.sync(store.folder) }
-        for path in files.map({ SnapshotStore.file($0, in: store.folder) }) + others {
-            try DiskRoom.syncOne(path)
+        guard files.count <= 256 else { return try DiskSpace.sync(store.directory) }
+        for path in files.map({ SnapshotStore.file($0, in: store.directory) }) + others {
+            try DiskSpace.syncOne(path)
         }
     }
 
@@ -170,9 +174,9 @@ package struct HeldCopy {
     ///
     /// - Parameter wanted: those of its volumes that are needed.
     package func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
-        let kept = wanted.filter(volumes.contains).map { KeptVolume($0, in: paths) }
+        let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
         guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
-            throw Complaint("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
+            throw CommandError("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
         }
         for volume in kept { try volume.refuseMounted() }
         try replay()
@@ -180,10 +184,12 @@ package struct HeldCopy {
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.remove()
-            guard rename(store.folder, taken.folder) == 0 else { throw DiskRoom.failure(taken.folder) }
+            guard rename(store.directory, taken.directory) == 0 else {
+                throw DiskSpace.failure(taken.directory)
+            }
         }
-        try HeldLog(of: volumes, paths).merge(into: taken.folder)
-        let tree = try SnapshotUnpacking.unpack(taken.folder)
+        try HeldLog(of: volumes, paths).merge(into: taken.directory)
+        let tree = try SnapshotUnpacking.unpack(taken.directory)
         let records = VolumeRecords(paths: paths)
         for volume in kept { try volume.take(from: tree, paths) }
         records.remove(record)
@@ -202,24 +208,26 @@ package struct HeldCopy {
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
     }
 
-    /// The folders of first copies and moves that broke off, and that nobody has gone on with for an hour.
+    /// The directories of first copies and moves that broke off, and that nobody has gone on with for an hour.
     package static func abandoned(
         besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallClock.now()
     )
         -> [String]
     {
-        let known = copies.map { SnapshotStore.folder(.copy, of: $0.volumes, in: paths) }
-        return entries(of: paths.snapshotsFolder).filter { $0.hasPrefix("copy-") && !$0.hasSuffix(".lock") }
-            .map { "\(paths.snapshotsFolder)/\($0)" }
-            .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
+        let known = copies.map { SnapshotStore.directory(.copy, of: $0.volumes, in: paths) }
+        return entries(of: paths.snapshotsDirectory).filter {
+            $0.hasPrefix("copy-") && !$0.hasSuffix(".lock")
+        }
+        .map { "\(paths.snapshotsDirectory)/\($0)" }
+        .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
     }
 
     /// Passes over one that a transfer is using.
-    package static func remove(abandoned folders: [String]) {
-        for folder in folders {
-            let lock = open(folder + ".lock", O_RDWR | O_CLOEXEC)
+    package static func remove(abandoned directories: [String]) {
+        for directory in directories {
+            let lock = open(directory + ".lock", O_RDWR | O_CLOEXEC)
             guard lock >= 0 else { continue }
-            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? InsideRun.removeTrees([folder]) }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? UserNamespaceRun.removeTrees([directory]) }
             close(lock)
         }
     }

@@ -23,11 +23,11 @@ package enum StandbyImages {
     package static func fetch(for spec: WorkloadSpec, _ paths: MeshPaths) throws {
         for name in missing(for: spec, paths) {
             let store = ImageStore(paths: paths)
-            do throws(Complaint) {
+            do throws(CommandError) {
                 _ = try store.bringFromAnywhere(ImageSource(of: name), as: name, ordered: spec.images)
                 try store.clean()
             } catch {
-                throw Complaint(
+                throw CommandError(
                     "it can't get the image \(name.familiar): \(error.what)",
                     fix: "import it there: mesh image import")
             }

@@ -12,7 +12,7 @@ import Workloads
 package enum ExclusiveHome {
     /// What has a volume to write to, or says so itself.
     package static func isNeeded(by spec: WorkloadSpec) -> Bool {
-        spec.place.count != .eachHost && (spec.place.isExclusive || !spec.volumes.isEmpty)
+        spec.placement.count != .eachHost && (spec.placement.isExclusive || !spec.volumes.isEmpty)
     }
 
     /// Names the host of a spec that needs one: that of its data, the former one, or the one with the fewest workloads.
@@ -20,26 +20,26 @@ package enum ExclusiveHome {
         _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes, _ hosts: DomainHosts
     ) throws {
         guard isNeeded(by: spec) else { return }
-        spec.place.isExclusive = true
+        spec.placement.isExclusive = true
         let all = try hosts.all()
         let highest = VolumeGroup.highestEpoch(of: spec.volumes, all.map(\.hostStatus))
-        let epoch = former?.place.data.epoch ?? 0
-        spec.place.data.epoch = former?.volumes.isEmpty == false ? epoch : max(epoch, highest)
-        spec.place.data.leaseOrigin = former?.place.data.leaseOrigin
+        let epoch = former?.placement.data.epoch ?? 0
+        spec.placement.data.epoch = former?.volumes.isEmpty == false ? epoch : max(epoch, highest)
+        spec.placement.data.leaseOrigin = former?.placement.data.leaseOrigin
         let other = former == nil ? all.first { $0.hostStatus.details.own.contains(spec.workload) } : nil
         if let other {
-            throw Complaint(
+            throw CommandError(
                 "\(spec.workload) must never run twice, and \(other.hostStatus.host) keeps one for itself alone",
                 fix: "end that first, there: mesh rm \(spec.workload)")
         }
         let holder = all.first { host in
-            host.isAlive && host.hostStatus.claims.keys.contains { $0.workload == spec.workload }
+            host.isAlive && host.hostStatus.assignments.keys.contains { $0.workload == spec.workload }
         }
-        let known = [former?.place.home, holder?.hostStatus.host].compactMap { $0 }
-        spec.place.home =
+        let known = [former?.placement.home, holder?.hostStatus.host].compactMap { $0 }
+        spec.placement.home =
             try homeOfNewVolumes(of: spec, former: former, homes, hosts) ?? firstFit(known, for: spec, all)
-            ?? choose(for: spec, after: former?.place.home ?? "", hosts)
-        homes.note(spec.volumes, on: spec.place.home)
+            ?? choose(for: spec, after: former?.placement.home ?? "", hosts)
+        homes.note(spec.volumes, on: spec.placement.home)
     }
 
     private static func firstFit(_ names: [String], for spec: WorkloadSpec, _ all: [DomainHosts.Host])
@@ -47,7 +47,7 @@ package enum ExclusiveHome {
     {
         names.first { name in
             all.contains {
-                $0.hostStatus.host == name && spec.place.conditions.allSatisfy($0.hostStatus.meets)
+                $0.hostStatus.host == name && spec.placement.conditions.allSatisfy($0.hostStatus.meets)
             }
         }
     }
@@ -65,7 +65,7 @@ package enum ExclusiveHome {
             guard let common = homes.hosts(of: spec.volumes), !common.isEmpty else {
                 throw homes.refusal(of: spec)
             }
-            let own = common.filter { $0 == former?.place.home }
+            let own = common.filter { $0 == former?.placement.home }
             return try firstFit(own.sorted() + common.sorted(), for: spec, all)
                 ?? choose(for: spec, after: common.min() ?? "", hosts)
         }
@@ -84,7 +84,7 @@ package enum ExclusiveHome {
     ///   - refused: hosts that can't have it.
     package static func choose(
         for spec: WorkloadSpec, after former: String = "", _ hosts: DomainHosts, but refused: Set<String> = []
-    ) throws(Complaint) -> String {
+    ) throws(CommandError) -> String {
         let all = try hosts.all()
         if let there = try dataHome(of: spec, after: former, all, hosts) { return there }
         return try free(for: spec, all, but: refused)
@@ -93,13 +93,13 @@ package enum ExclusiveHome {
     /// Where the newest data of its volumes lies; nil where there is none yet.
     private static func dataHome(
         of spec: WorkloadSpec, after former: String, _ all: [DomainHosts.Host], _ hosts: DomainHosts
-    ) throws(Complaint) -> String? {
+    ) throws(CommandError) -> String? {
         guard !spec.volumes.isEmpty else { return nil }
-        let barred = all.filter { !spec.place.conditions.allSatisfy($0.hostStatus.meets) }.map(
+        let barred = all.filter { !spec.placement.conditions.allSatisfy($0.hostStatus.meets) }.map(
             \.hostStatus.host)
         let deadline = monotonicMilliseconds() + 3_000
         var home: String?
-        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(Complaint) in
+        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let copies = try hosts.copies(of: spec.volumes, home: former, try hosts.placed()).all
             // What a host had that nobody remembers is still its data.
             let isKnown = (all.map(\.hostStatus.host) + copies.map(\.host)).contains(former)
@@ -109,7 +109,7 @@ package enum ExclusiveHome {
             }
             guard let newest = copies.first else { return true }
             if let held = newest.held {
-                throw Complaint(
+                throw CommandError(
                     "the newest data of \(spec.workload) is a copy on \(newest.host), which is \(held.age) old",
                     fix:
                         "use it there by mesh volume restore \(held.volumes[0]), or discard it by mesh volume remove"
@@ -119,7 +119,7 @@ package enum ExclusiveHome {
             home = equal.first { !barred.contains($0.host) }?.host
             // A copy that was just restored is told within a second.
             guard home != nil || monotonicMilliseconds() < deadline else {
-                throw Complaint(
+                throw CommandError(
                     "the data of \(spec.workload) is on \(newest.host), where its file doesn't let it run",
                     fix:
                         "let it, take the data along by mesh volume move \(spec.volumes[0]) HOST, and change the file then"
@@ -141,26 +141,26 @@ package enum ExclusiveHome {
     /// The host with the fewest workloads that may have it.
     static func free(
         for spec: WorkloadSpec, _ hosts: [DomainHosts.Host], but refused: Set<String> = []
-    ) throws(Complaint) -> String {
+    ) throws(CommandError) -> String {
         let living = hosts.filter(\.isAlive)
         guard isMajority(of: hosts) else {
-            throw Complaint(
+            throw CommandError(
                 "\(spec.workload) must never run twice, and only \(living.count) of \(hosts.count) hosts answer",
                 fix: "apply it again once more of them do, or remove those that are gone by mesh hosts remove"
             )
         }
         let free = living.filter { host in
             host.hostStatus.duty == .open && !refused.contains(host.hostStatus.host)
-                && spec.place.conditions.allSatisfy(host.hostStatus.meets)
+                && spec.placement.conditions.allSatisfy(host.hostStatus.meets)
         }
         guard
             let best = free.min(by: {
-                ($0.hostStatus.claims.count, $0.hostStatus.host) < (
-                    $1.hostStatus.claims.count, $1.hostStatus.host
+                ($0.hostStatus.assignments.count, $0.hostStatus.host) < (
+                    $1.hostStatus.assignments.count, $1.hostStatus.host
                 )
             })
         else {
-            throw Complaint(
+            throw CommandError(
                 "no host may have \(spec.workload)", fix: "see mesh ps --wide, and the file's hosts")
         }
         return best.hostStatus.host
@@ -173,11 +173,11 @@ package enum ExclusiveHome {
         let failures = try GroupMove.empty(host, hosts)
         for name in try HostDuty.claims(of: host, hosts) {
             guard let order = try hosts.order(of: name),
-                case .run(var spec, let isStopped, let turn) = order.subject, spec.place.home == host,
+                case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == host,
                 spec.volumes.isEmpty,
                 let home = try? choose(for: spec, after: host, hosts, but: [host]), home != host
             else { continue }
-            spec.place.home = home
+            spec.placement.home = home
             try hosts.send(.run(spec, isStopped: isStopped, turn: turn))
         }
         return failures

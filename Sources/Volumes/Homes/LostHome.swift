@@ -32,7 +32,7 @@ package struct LostHome {
                 $0.workload.description == text || "default/\(text)" == $0.workload.description
             }
             guard let name else {
-                throw Complaint(
+                throw CommandError(
                     "\(text) isn't one that waits for \(host)",
                     fix: works.isEmpty
                         ? "nothing does"
@@ -52,8 +52,8 @@ package struct LostHome {
                 let says =
                     "begins with the newest \(copy.held == nil ? "data" : "copy"), which \(copies.wording(of: copy)),"
                 moves.append(Move(group: group, home: copy.host, says: says, held: copy.held))
-            } else if let place = typed.firstIndex(where: { group.workloads.contains($0.description) }) {
-                let age = place < empty.count ? nil : accepted[place - empty.count].age
+            } else if let index = typed.firstIndex(where: { group.workloads.contains($0.description) }) {
+                let age = index < empty.count ? nil : accepted[index - empty.count].age
                 let copy = copies.living(but: host)
                 let (home, says) = try LostHome.decided(spec, age, copies, copy, host, all)
                 moves.append(Move(group: group, home: home, says: says, held: age == nil ? nil : copy?.held))
@@ -74,7 +74,7 @@ package struct LostHome {
             guard let other = copies.all.first(where: { $0.standing != .off && $0.host != host }) else {
                 return (try ExclusiveHome.free(for: spec, all), "begins with an empty volume")
             }
-            throw Complaint(
+            throw CommandError(
                 "\(name) can't begin with an empty volume: \(other.host) has an older copy, which"
                     + " \(copies.wording(of: other))",
                 fix:
@@ -82,12 +82,12 @@ package struct LostHome {
                     + " remove \(spec.volumes.joined(separator: " "))")
         }
         guard let copy else {
-            throw Complaint(
+            throw CommandError(
                 "no host that answers has a copy of \(name)'s data",
                 fix: "restore a backup by mesh volume restore, or begin without data: --empty \(name)")
         }
         guard try copies.isAccepted(copy, by: age) else {
-            throw Complaint(
+            throw CommandError(
                 "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.wording(of: copy))",
                 fix: "if that will do: --accept-age \(copies.typedAge(of: copy)) \(name)")
         }
@@ -95,10 +95,10 @@ package struct LostHome {
     }
 
     /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.
-    package func refuseMinority(of hosts: [DomainHosts.Host], _ host: String) throws(Complaint) {
+    package func refuseMinority(of hosts: [DomainHosts.Host], _ host: String) throws(CommandError) {
         guard hosts.isMinorityAlive, let move = moves.first(where: { $0.held != nil }) else { return }
         let living = hosts.count(where: \.isAlive)
-        throw Complaint(
+        throw CommandError(
             "only \(living) of \(hosts.count) hosts answer, and \(move.group.title) may still run on \(host); nothing was changed",
             fix: "make sure that \(host) is off, and add --yes")
     }
@@ -107,7 +107,8 @@ package struct LostHome {
     ///
     /// - Returns: a line for each workload that begins, and the complaints about all others.
     package func carryOut(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
-        var (begun, failures) = ([String](), "")
+        var begun = [String]()
+        var failures = ""
         for move in moves {
             do {
                 if let held = move.held {
@@ -120,7 +121,7 @@ package struct LostHome {
                 begun += move.group.workloads.map { "\($0) \(move.says) on \(move.home)" }
             } catch {
                 failures +=
-                    Table.visible("mesh: \(move.group.title) doesn't begin: \(Complaint(error))") + "\n"
+                    Table.visible("mesh: \(move.group.title) doesn't begin: \(CommandError(error))") + "\n"
             }
         }
         return (begun, failures)
@@ -131,7 +132,7 @@ package struct LostHome {
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
         do {
-            try Complaint.at(host) {
+            try CommandError.at(host) {
                 try HostLink(to: host, paths).ask(
                     .adopt(volume: group.volumes[0], time: held.time, isLoss: true))
             }
@@ -150,11 +151,11 @@ package struct LostHome {
         do {
             let (begun, failures) = try LostHome(host, empty: [], accepted: [], hosts).carryOut(hosts)
             Notices.send(failures)
-            let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
+            let waiting = try PendingWorkload.all(hosts).filter { $0.home == host }
             return begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined()
         } catch {
             Notices.send(
-                Table.visible("mesh: \(Complaint(error).what); try mesh hosts drain \(host) --off") + "\n")
+                Table.visible("mesh: \(CommandError(error).what); try mesh hosts drain \(host) --off") + "\n")
             return ""
         }
     }

@@ -37,12 +37,12 @@ package struct VolumeHomes {
     }
 
     /// For a workload whose volumes have no host in common.
-    func refusal(of spec: WorkloadSpec) -> Complaint {
+    func refusal(of spec: WorkloadSpec) -> CommandError {
         let places = Set(spec.volumes).sorted().compactMap { volume in
             homes[volume]?.min().map { (volume: volume, host: $0) }
         }
         let other = places.first { $0.host != places[0].host } ?? places[0]
-        return Complaint(
+        return CommandError(
             "\(spec.workload) needs volumes of several hosts: "
                 + places.map { "\($0.volume) is on \($0.host)" }.joined(separator: ", "),
             fix:

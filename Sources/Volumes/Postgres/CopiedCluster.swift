@@ -8,27 +8,28 @@ struct CopiedCluster {
     let control: PostgresControl
     /// The last page of its log.
     let end: Int
-    private let folder: String
+    private let directory: String
     private var index: SnapshotIndex
     /// The positions of `pg_wal` and `pg_control` among the index's entries.
-    private let logFolder: Int
+    private let logDirectory: Int
     private let controlFile: Int
 
     /// Nil unless the snapshot shows exactly one, with a server whose log can be followed.
-    init?(in folder: String) throws {
-        let index = try SnapshotStore.index(folder + "/index")
+    init?(in directory: String) throws {
+        let index = try SnapshotStore.index(directory + "/index")
         let entries = index.entries
         func child(_ name: String, of parent: Int?) -> Int? {
             let bytes = Array(name.utf8)
             return parent.flatMap { parent in entries.firstIndex { $0.parent == parent && $0.name == bytes } }
         }
         func open(_ entry: Int?) -> CopiedFile? {
-            entry.flatMap { try? CopiedFile(SnapshotStore.file(entries[$0].node, in: folder), O_RDONLY) }
+            entry.flatMap { try? CopiedFile(SnapshotStore.file(entries[$0].node, in: directory), O_RDONLY) }
         }
         let name = Array("pg_control".utf8)
         let found = entries.indices.filter { entries[$0].name == name }
         guard found.count == 1, let top = entries[found[0]].parent.flatMap({ entries[$0].parent }),
-            let logFolder = child("pg_wal", of: top), index.nodes[entries[logFolder].node]?.type == S_IFDIR,
+            let logDirectory = child("pg_wal", of: top),
+            index.nodes[entries[logDirectory].node]?.type == S_IFDIR,
             let control = PostgresControl(
                 control: open(found[0])?.head(PostgresControl.bytesRead) ?? [],
                 pidFile: open(child("postmaster.pid", of: top))?.head(8_192) ?? [])
@@ -37,20 +38,24 @@ struct CopiedCluster {
         let log = PostgresLog(control: control) { number in
             if let known = segments[number] { return known }
             segments = segments.filter { $0.key >= number - 1 }
-            let file = open(child(control.name(ofSegment: number), of: logFolder))
+            let file = open(child(control.name(ofSegment: number), of: logDirectory))
             segments[number] = .some(file)
             return file
         }
         guard let end = log.end else { return nil }
-        (self.control, self.end, self.folder, self.index) = (control, end, folder, index)
-        (self.logFolder, controlFile) = (logFolder, found[0])
+        self.control = control
+        self.end = end
+        self.directory = directory
+        self.index = index
+        self.logDirectory = logDirectory
+        controlFile = found[0]
     }
 
     /// The file of a segment. A new one has the owner of `pg_control`, and no true hashes: unpacking reads none.
     mutating func makeSegment(_ number: Int) -> String {
         let name = Array(control.name(ofSegment: number).utf8)
-        if let entry = index.entries.first(where: { $0.parent == logFolder && $0.name == name }) {
-            return SnapshotStore.file(entry.node, in: folder)
+        if let entry = index.entries.first(where: { $0.parent == logDirectory && $0.name == name }) {
+            return SnapshotStore.file(entry.node, in: directory)
         }
         var id: UInt64 = 1
         while index.nodes[id] != nil { id += 1 }
@@ -58,14 +63,14 @@ struct CopiedCluster {
         node.size = control.segmentBytes
         node.content = [UInt8](repeating: 0, count: node.blocks * SnapshotIndex.hashBytes)
         index.nodes[id] = node
-        index.entries.append(SnapshotIndex.Entry(parent: logFolder, name: name, node: id))
+        index.entries.append(SnapshotIndex.Entry(parent: logDirectory, name: name, node: id))
         // A transfer that broke off may have left a file of this number.
-        unlink(SnapshotStore.file(id, in: folder))
-        return SnapshotStore.file(id, in: folder)
+        unlink(SnapshotStore.file(id, in: directory))
+        return SnapshotStore.file(id, in: directory)
     }
 
     func save() throws {
-        try DiskRoom.syncOne(folder + "/files")
-        try KeyFiles.replace(folder + "/index", index.encoded())
+        try DiskSpace.syncOne(directory + "/files")
+        try KeyFiles.replace(directory + "/index", index.encoded())
     }
 }

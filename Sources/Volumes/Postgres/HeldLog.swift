@@ -26,11 +26,12 @@ package struct HeldLog {
     private let volumes: [String]
     private let paths: MeshPaths
 
-    private var stateFile: String { store.folder + "/state" }
+    private var stateFile: String { store.directory + "/state" }
 
     /// Waits until no other process uses it. Take the copy's lock first, if both are needed.
     init(of volumes: [String], _ paths: MeshPaths) throws {
-        (self.volumes, self.paths) = (volumes, paths)
+        self.volumes = volumes
+        self.paths = paths
         store = try SnapshotStore(.log, of: volumes, in: paths)
     }
 
@@ -67,15 +68,15 @@ package struct HeldLog {
     }
 
     private func file(ofSegment number: Int) -> String {
-        SnapshotStore.file(UInt64(number), in: store.folder)
+        SnapshotStore.file(UInt64(number), in: store.directory)
     }
 
     // MARK: Receiving
 
     /// Writes the record of a snapshot that has arrived, and drops the part of the log that the snapshot includes.
-    func begin(after snapshot: VolumeRecord, in folder: String) throws {
+    func begin(after snapshot: VolumeRecord, in directory: String) throws {
         var record = snapshot
-        guard let cluster = try CopiedCluster(in: folder) else {
+        guard let cluster = try CopiedCluster(in: directory) else {
             remove()
             return try VolumeRecords(paths: paths).write(record)
         }
@@ -88,7 +89,7 @@ package struct HeldLog {
         }
         try store.make()
         try save(State(end: end, start: cluster.end, segmentBytes: cluster.control.segmentBytes))
-        SnapshotStore.sweep(store.folder) { $0 >= cluster.end / cluster.control.segmentBytes }
+        SnapshotStore.sweep(store.directory) { $0 >= cluster.end / cluster.control.segmentBytes }
         try VolumeRecords(paths: paths).write(record)
     }
 
@@ -109,14 +110,14 @@ package struct HeldLog {
             state.end.page = position
             guard number > 0 || HeldLog.isLonger(page, than: file, at: offset) else { continue }
             if written.isEmpty {
-                try DiskRoom.need(batch.pages.count * PostgresLog.pageBytes, at: store.folder)
+                try DiskSpace.need(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             }
             written[segment] = file
             try file.write(page, at: offset)
         }
-        for segment in written.keys { try DiskRoom.syncOne(file(ofSegment: segment)) }
+        for segment in written.keys { try DiskSpace.syncOne(file(ofSegment: segment)) }
         if !written.isEmpty {
-            try DiskRoom.syncOne(store.folder + "/files")
+            try DiskSpace.syncOne(store.directory + "/files")
             try save(state)
         }
         guard batch.outcome == .complete, batch.time > record.time else { return }
@@ -135,8 +136,8 @@ package struct HeldLog {
     // MARK: Ending
 
     /// Moves the log into a snapshot that is about to become a volume. After a crash it may be done again.
-    func merge(into folder: String) throws {
-        if FileStatus(stateFile) != nil, var cluster = try CopiedCluster(in: folder),
+    func merge(into directory: String) throws {
+        if FileStatus(stateFile) != nil, var cluster = try CopiedCluster(in: directory),
             let state = state(continuing: cluster)
         {
             let size = state.segmentBytes
@@ -154,7 +155,7 @@ package struct HeldLog {
                     else { continue }
                     try target.write(page, at: position % size)
                 }
-                try DiskRoom.syncOne(path)
+                try DiskSpace.syncOne(path)
             }
             try cluster.save()
         }
@@ -162,7 +163,7 @@ package struct HeldLog {
     }
 
     func remove() {
-        if unlink(stateFile) == 0 { try? DiskRoom.syncOne(store.folder) }
+        if unlink(stateFile) == 0 { try? DiskSpace.syncOne(store.directory) }
         store.remove()
     }
 
@@ -178,7 +179,7 @@ package struct HeldLog {
                 guard let log, let record = log.record, record.source == link.peer.host,
                     link.peer.mayRun(record.workloads)
                 else {
-                    throw Complaint(
+                    throw CommandError(
                         "it has no copy of \(volume) from \(link.peer.host)", fix: "see mesh volume list")
                 }
                 if let batch { try log.append(batch) }

@@ -1,6 +1,6 @@
 // Reads the log of the PostgreSQL cluster in some volumes while its server runs.
 //
-// The volumes belong to that server, so every name is opened within its folder and no link is followed.
+// The volumes belong to that server, so every name is opened within its directory and no link is followed.
 
 import Glibc
 import HostClient
@@ -24,21 +24,24 @@ final class LiveCluster {
     /// The last change beside the cluster, in milliseconds since 1970.
     private var changed = 0
 
-    /// - Parameter volumes: their folders.
+    /// - Parameter volumes: their directories.
     init(in volumes: [String]) { self.volumes = volumes }
 
     func batch(from start: LogPosition) -> LogBatch {
         let time = VolumeRecords.clock
         survey()
         guard clusters.count == 1, others <= LiveCluster.othersMaximum,
-            let control = LiveCluster.control(of: clusters[0]), let folder = clusters[0].child("pg_wal")
+            let control = LiveCluster.control(of: clusters[0]), let directory = clusters[0].child("pg_wal")
         else { return LogBatch(outcome: .unusable) }
-        if control.identity != identity { (identity, segments) = (control.identity, [:]) }
+        if control.identity != identity {
+            identity = control.identity
+            segments = [:]
+        }
         guard start.identity == identity else { return LogBatch(outcome: .gap) }
         segments = segments.filter { $0.key == control.name(ofSegment: start.page / control.segmentBytes) }
         let log = PostgresLog(control: control) { [unowned self] number in
             let name = control.name(ofSegment: number)
-            if segments[name] == nil { segments[name] = folder.child(name) }
+            if segments[name] == nil { segments[name] = directory.child(name) }
             return segments[name]
         }
         let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
@@ -60,7 +63,9 @@ final class LiveCluster {
     }
 
     private func survey() {
-        (clusters, others, changed) = ([], 0, 0)
+        clusters = []
+        others = 0
+        changed = 0
         for volume in volumes {
             if let top = try? CopiedFile(volume, O_RDONLY | O_NONBLOCK) { visit(top, depth: 0) }
         }
@@ -81,7 +86,8 @@ final class LiveCluster {
 
     /// The process that `SnapshotWorker` starts for it: answers each position with a batch.
     static func serve(_ volumes: [String]) throws {
-        let (cluster, stream) = (LiveCluster(in: volumes), FramedStream(descriptor: STDIN_FILENO))
+        let cluster = LiveCluster(in: volumes)
+        let stream = FramedStream(descriptor: STDIN_FILENO)
         while let request = try? stream.receive(atMost: 1_024) {
             try stream.send(cluster.batch(from: try LogPosition(canonical: request)).encoded())
         }

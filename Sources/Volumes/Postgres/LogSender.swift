@@ -47,7 +47,7 @@ package struct LogSender {
 
     /// Notes a failure in the volumes' records, until the next snapshot is copied.
     package func run() throws {
-        do { try Complaint.at(host, follow) } catch {
+        do { try CommandError.at(host, follow) } catch {
             guard LogSender.isServer(server) else { return }
             CopySender.note("PostgreSQL's log doesn't reach \(error)", group, paths)
             throw error
@@ -55,11 +55,14 @@ package struct LogSender {
     }
 
     private func follow() throws {
-        let worker = try SnapshotWorker(["log"] + group.volumes.map { KeptVolume($0, in: paths).folder })
+        let worker = try SnapshotWorker(
+            ["log"] + group.volumes.map { ManagedVolume($0, in: paths).directory })
         let link = try HostLink(to: host, paths)
         try link.send(.log(volume: group.volumes[0]))
-        var (checksAt, snapshotAt) = (monotonicMilliseconds() + LogSender.checkMilliseconds, 0)
-        var (rest, former) = (UInt32(0), [[UInt8]]())
+        var checksAt = monotonicMilliseconds() + LogSender.checkMilliseconds
+        var snapshotAt = 0
+        var rest = UInt32(0)
+        var former = [[UInt8]]()
         while LogSender.isServer(server) {
             let position = try link.answerBytes(within: HostLink.silenceSeconds)
             sleep(rest)

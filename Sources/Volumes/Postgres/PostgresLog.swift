@@ -29,7 +29,7 @@ struct PostgresControl: Equatable {
         }
         let (state, level): (UInt32, UInt32) = (field(16), field(172))
         let (pageBytes, segmentBytes): (UInt32, UInt32) = (field(224), field(228))
-        // The process, the folder and the time of the start.
+        // The process, the directory and the time of the start.
         let run = pidFile.split(separator: UInt8(ascii: "\n")).prefix(3)
         (timeline, checkpoint, self.segmentBytes) = (field(48), field(32), Int(segmentBytes))
         // The server keeps this number to test its floats. Here it proves that the fields lie where they are expected.

@@ -23,7 +23,7 @@ struct ProgramPause {
     /// Nil where some thread didn't stop in time.
     init?(_ writers: VolumeWriters) throws {
         guard FileStatus("/proc/self/task/\(getpid())/children") != nil else {
-            throw Complaint(
+            throw CommandError(
                 "this kernel doesn't list the children of processes", fix: "use one with CONFIG_PROC_CHILDREN"
             )
         }
@@ -38,7 +38,7 @@ struct ProgramPause {
         guard refusal != [] else { return }
         _ = end()
         guard let refusal else { return nil }
-        throw Complaint(
+        throw CommandError(
             "its programs can't be paused: \(String(decoding: refusal, as: UTF8.self))",
             fix: "end any debugger on them, and set the sysctl kernel.yama.ptrace_scope below 3")
     }

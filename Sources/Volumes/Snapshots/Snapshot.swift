@@ -13,7 +13,7 @@ import Workloads
 
 struct Snapshot {
     /// The programs can't be paused for long enough.
-    static let tooBusy = Complaint(
+    static let tooBusy = CommandError(
         "its files change faster than they can be read in a pause of one second",
         fix: "try again at a quieter time")
 
@@ -30,7 +30,8 @@ struct Snapshot {
         self.store = store
         do {
             try store.make()
-            let worker = try SnapshotWorker(into: store, of: volumes.map { "\(paths.volumesFolder)/\($0)" })
+            let worker = try SnapshotWorker(
+                into: store, of: volumes.map { "\(paths.volumesDirectory)/\($0)" })
             var isWhole = false
             for number in 0..<tries where !isWhole {
                 if number > 0 { sleep(2) }

@@ -1,7 +1,7 @@
 // The table of contents of a snapshot: the names, owners and block hashes of all files of some volumes. Pure.
 //
 // An index may come from another host. Its reader accepts only a tree: each name is one path component, and lies in a
-// folder that the index has named before.
+// directory that the index has named before.
 
 import Glibc
 import Identity
@@ -12,15 +12,15 @@ package struct SnapshotIndex: Equatable {
     static let hashBytes = 16
     static let zeroHash = [UInt8](repeating: 0, count: blockBytes).withUnsafeBytes { hash($0) }
 
-    /// A name in a folder.
+    /// A name in a directory.
     struct Entry: Equatable {
-        /// The folder's position among the entries; nil for a volume itself.
+        /// The directory's position among the entries; nil for a volume itself.
         let parent: Int?
         let name: [UInt8]
         let node: UInt64
     }
 
-    /// A file, folder, link or pipe. Several entries have the same node where they are hard links.
+    /// A file, directory, link or pipe. Several entries have the same node where they are hard links.
     struct Node: Equatable {
         struct Attribute: Equatable {
             let name: [UInt8]
@@ -54,7 +54,7 @@ package struct SnapshotIndex: Equatable {
         func length(of block: Int) -> Int { min(blockBytes, size - block * blockBytes) }
     }
 
-    /// Folders stand before their contents.
+    /// Directories stand before their contents.
     var entries: [Entry] = []
     var nodes: [UInt64: Node] = [:]
 

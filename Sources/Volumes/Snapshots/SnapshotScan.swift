@@ -5,7 +5,7 @@
 //   A file is read unless its change time is the one of the last pass. That time proves nothing for a file that was
 //   changed a moment before it was read, or that a program has mapped for writing: such a file is read again in each pass.
 //
-//   The volumes belong to a program that runs meanwhile, so every name is opened within its folder and no link is followed.
+//   The volumes belong to a program that runs meanwhile, so every name is opened within its directory and no link is followed.
 //   Nothing here is synced: after a boot, or a scan that was killed, the stamps are void and all files are compared.
 
 import CLinuxShims
@@ -22,7 +22,7 @@ final class SnapshotScan {
     private static let chunkBytes = 32 * SnapshotIndex.blockBytes
     private static let pathBytesMaximum = 3_500
 
-    private let folder: String
+    private let directory: String
     private let volumes: [String]
     private var index = SnapshotIndex()
     /// The change time of each node that is known to be up to date, in nanoseconds.
@@ -41,14 +41,15 @@ final class SnapshotScan {
     private var deadline = Int.max
     private var hasChanged = false
 
-    /// - Parameter volumes: their folders.
-    init(into folder: String, of volumes: [String]) {
-        (self.folder, self.volumes) = (folder, volumes)
-        let saved = try? FileContent.read(folder + "/stamps", atMost: HostMessage.bytesMaximum)
-        unlink(folder + "/stamps")
+    /// - Parameter volumes: their directories.
+    init(into directory: String, of volumes: [String]) {
+        self.directory = directory
+        self.volumes = volumes
+        let saved = try? FileContent.read(directory + "/stamps", atMost: HostMessage.bytesMaximum)
+        unlink(directory + "/stamps")
         guard let saved, let parts = try? CBOR(canonical: saved).asArray,
             parts.first == SnapshotScan.boot,
-            let known = try? SnapshotStore.index(folder + "/index")
+            let known = try? SnapshotStore.index(directory + "/index")
         else { return }
         index = known
         for item in parts {
@@ -71,7 +72,10 @@ final class SnapshotScan {
     ///   - deadline: by `monotonicMilliseconds`.
     /// - Returns: whether anything may have changed since the last pass.
     func pass(mapped: Set<UInt64>, until deadline: Int) throws -> Bool {
-        (self.mapped, self.deadline, found, hasChanged) = (mapped, deadline, [], false)
+        self.mapped = mapped
+        self.deadline = deadline
+        found = []
+        hasChanged = false
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
         for volume in volumes {
             // The volume itself may be a link, which its owner has made.
@@ -89,13 +93,13 @@ final class SnapshotScan {
     {
         guard monotonicMilliseconds() < deadline else { throw Late() }
         guard pathBytes < SnapshotScan.pathBytesMaximum else {
-            throw Complaint("a path in the volume is longer than \(pathBytes) bytes", fix: "shorten it")
+            throw CommandError("a path in the volume is longer than \(pathBytes) bytes", fix: "shorten it")
         }
         var status = stat()
         let text = path.terminated
         guard fstatat(above, text, &status, AT_SYMLINK_NOFOLLOW) == 0 else { return try missed(name) }
         let type = status.st_mode & S_IFMT
-        // Sockets and devices are made anew by their programs.
+        // Sockets and devices are made again by their programs.
         guard type == S_IFREG || type == S_IFDIR || type == S_IFLNK || type == S_IFIFO else { return }
         let id = identity(status)
         let isKnown =
@@ -132,7 +136,7 @@ final class SnapshotScan {
         let code = errno
         hasChanged = true
         guard ![ENOENT, ELOOP, EINVAL, ENXIO].contains(code) else { return }
-        throw Complaint(
+        throw CommandError(
             "\(String(decoding: name, as: UTF8.self)) in the volume can't be read: \(errorText(code))",
             fix: "check its owner and its disk")
     }
@@ -144,14 +148,16 @@ final class SnapshotScan {
     }
 
     private func update(_ id: UInt64, _ status: stat, _ file: Int32, target: [UInt8]) throws {
-        (hasChanged, stamps[id]) = (true, nil)
+        hasChanged = true
+        stamps[id] = nil
         let old = index.nodes[id].flatMap { $0.isFile ? $0 : nil } ?? SnapshotIndex.Node()
         var node = SnapshotIndex.Node(
             mode: status.st_mode, user: status.st_uid, group: status.st_gid,
             modified: SnapshotScan.nanoseconds(status.st_mtim), content: target)
         if file >= 0 { node.attributes = SnapshotScan.attributes(of: file) }
         if node.isFile {
-            (node.size, node.content) = (Int(status.st_size), old.content)
+            node.size = Int(status.st_size)
+            node.content = old.content
             let whole = min(old.size, node.size) / SnapshotIndex.blockBytes
             if old.size != node.size { unhashed[id, default: []].formUnion(whole..<node.blocks) }
         }
@@ -164,10 +170,10 @@ final class SnapshotScan {
     }
 
     private func compare(_ file: Int32, size: Int, with id: UInt64) throws {
-        let path = SnapshotStore.file(id, in: folder)
+        let path = SnapshotStore.file(id, in: directory)
         let copy = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         defer { if copy >= 0 { close(copy) } }
-        guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskRoom.failure(path) }
+        guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskSpace.failure(path) }
         let block = SnapshotIndex.blockBytes
         var offset = 0
         while offset < size {
@@ -178,7 +184,7 @@ final class SnapshotScan {
             let wanted = min(SnapshotScan.chunkBytes, size - offset)
             let count = pread(file, live, wanted, offset)
             guard count >= 0, pread(copy, kept, count, offset) == count else {
-                throw Complaint(
+                throw CommandError(
                     "a file of the volume can't be read: \(errorText(errno))", fix: "check its disk")
             }
             for start in stride(from: 0, to: count, by: block) {
@@ -186,12 +192,12 @@ final class SnapshotScan {
                 guard memcmp(live + start, kept + start, length) != 0 else { continue }
                 if uncheckedBytes <= 0 {
                     uncheckedBytes = SnapshotScan.chunkBytes
-                    try DiskRoom.need(uncheckedBytes, at: folder)
+                    try DiskSpace.need(uncheckedBytes, at: directory)
                 }
                 uncheckedBytes -= length
                 unhashed[id, default: []].insert((offset + start) / block)
                 guard pwrite(copy, live + start, length, offset + start) == length else {
-                    throw DiskRoom.failure(path)
+                    throw DiskSpace.failure(path)
                 }
             }
             offset += wanted
@@ -202,18 +208,19 @@ final class SnapshotScan {
     func save() throws {
         let named = Set(index.entries.map(\.node))
         index.nodes = index.nodes.filter { named.contains($0.key) }
-        SnapshotStore.sweep(folder) { index.nodes[$0]?.isFile == true }
+        SnapshotStore.sweep(directory) { index.nodes[$0]?.isFile == true }
         for (id, blocks) in unhashed {
             guard var node = index.nodes[id], node.isFile else { continue }
             let count = node.blocks * SnapshotIndex.hashBytes
             node.content =
                 node.content.prefix(count) + [UInt8](repeating: 0, count: max(0, count - node.content.count))
-            let file = open(SnapshotStore.file(id, in: folder), O_RDONLY | O_CLOEXEC)
+            let file = open(SnapshotStore.file(id, in: directory), O_RDONLY | O_CLOEXEC)
             defer { if file >= 0 { close(file) } }
             for block in blocks.sorted() where block < node.blocks {
                 let length = node.length(of: block)
                 guard pread(file, kept, length, block * SnapshotIndex.blockBytes) == length else {
-                    throw Complaint("the snapshot can't be read: \(errorText(errno))", fix: "check its disk")
+                    throw CommandError(
+                        "the snapshot can't be read: \(errorText(errno))", fix: "check its disk")
                 }
                 let hash = SnapshotIndex.hash(UnsafeRawBufferPointer(start: kept, count: length))
                 node.content.replaceSubrange(block * hash.count..<(block + 1) * hash.count, with: hash)
@@ -227,8 +234,8 @@ final class SnapshotScan {
         for (name, bytes) in [
             ("index", index.encoded()), ("stamps", CBOR.array([SnapshotScan.boot] + pairs).encoded()),
         ] {
-            do { try FileBytes.overwrite("\(folder)/\(name)", with: bytes) } catch {
-                throw DiskRoom.failure(folder, code: error.code)
+            do { try FileBytes.overwrite("\(directory)/\(name)", with: bytes) } catch {
+                throw DiskSpace.failure(directory, code: error.code)
             }
         }
     }
@@ -239,9 +246,9 @@ final class SnapshotScan {
         min(UInt64(clamping: time.tv_sec), 1 << 33) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 
-    static func names(in folder: Int32) throws -> [[UInt8]] {
-        guard let stream = fdopendir(dup(folder)) else {
-            throw Complaint(
+    static func names(in directory: Int32) throws -> [[UInt8]] {
+        guard let stream = fdopendir(dup(directory)) else {
+            throw CommandError(
                 "a directory of the volume can't be read: \(errorText(errno))", fix: "check its disk")
         }
         defer { closedir(stream) }
@@ -256,7 +263,7 @@ final class SnapshotScan {
             if name != [46], name != [46, 46] { names.append(name) }
         }
         guard errno == 0 || errno == ENOENT else {
-            throw Complaint(
+            throw CommandError(
                 "a directory of the volume can't be read: \(errorText(errno))", fix: "check its disk")
         }
         return names

@@ -1,4 +1,4 @@
-// The folder of one snapshot: an index, and the content of each file under its node's number.
+// The directory of one snapshot: an index, and the content of each file under its node's number.
 //
 // All of it belongs to mesh's user and has no names, links or modes of the volume's, so that a host can keep another host's
 // snapshot without trusting it. It lies beside the volumes, and becomes one by hard links (`SnapshotUnpacking`).
@@ -26,48 +26,48 @@ package final class SnapshotStore {
         case repository
     }
 
-    let folder: String
+    let directory: String
     /// Locked for as long as this object lives.
     let lock: Int32
 
     /// Waits until no other process uses it.
     package init(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) throws {
-        folder = SnapshotStore.folder(purpose, of: volumes, in: paths)
-        try PrivateFolder.make(paths.snapshotsFolder, in: paths)
-        lock = open(folder + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-        guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskRoom.failure(folder) }
+        directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
+        try PrivateDirectory.make(paths.snapshotsDirectory, in: paths)
+        lock = open(directory + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.failure(directory) }
     }
 
     deinit { close(lock) }
 
-    package static func folder(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) -> String {
-        "\(paths.snapshotsFolder)/\(purpose.rawValue)-\(VolumeRecords.key(of: volumes))"
+    package static func directory(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) -> String {
+        "\(paths.snapshotsDirectory)/\(purpose.rawValue)-\(VolumeRecords.key(of: volumes))"
     }
 
-    static func file(_ node: UInt64, in folder: String) -> String { "\(folder)/files/\(node)" }
+    static func file(_ node: UInt64, in directory: String) -> String { "\(directory)/files/\(node)" }
 
     static func index(_ path: String) throws -> SnapshotIndex {
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         guard let index = try? SnapshotIndex(canonical: bytes) else {
-            throw Complaint("\(path) is damaged", fix: "remove its directory")
+            throw CommandError("\(path) is damaged", fix: "remove its directory")
         }
         return index
     }
 
     /// Removes the content that an index doesn't name.
-    static func sweep(_ folder: String, keeping isKept: (UInt64) -> Bool) {
-        for name in entries(of: folder + "/files") where UInt64(name).map(isKept) != true {
-            unlink("\(folder)/files/\(name)")
+    static func sweep(_ directory: String, keeping isKept: (UInt64) -> Bool) {
+        for name in entries(of: directory + "/files") where UInt64(name).map(isKept) != true {
+            unlink("\(directory)/files/\(name)")
         }
     }
 
     func make() throws {
-        for path in [folder, folder + "/files"] where mkdir(path, 0o700) < 0 && errno != EEXIST {
-            throw DiskRoom.failure(path)
+        for path in [directory, directory + "/files"] where mkdir(path, 0o700) < 0 && errno != EEXIST {
+            throw DiskSpace.failure(path)
         }
     }
 
     package func remove() {
-        if FileStatus(folder) != nil { _ = try? InsideRun.removeTrees([folder]) }
+        if FileStatus(directory) != nil { _ = try? UserNamespaceRun.removeTrees([directory]) }
     }
 }

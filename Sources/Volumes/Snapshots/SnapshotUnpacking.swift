@@ -1,4 +1,4 @@
-// Turns a snapshot into volumes again, in its folder `tree`. The files are hard links, so this takes no room and little time,
+// Turns a snapshot into volumes again, in its directory `tree`. The files are hard links, so this takes no room and little time,
 // and the snapshot must not be updated afterwards.
 
 import CLinuxShims
@@ -7,23 +7,23 @@ import HostSupport
 import Images
 
 enum SnapshotUnpacking {
-    /// - Returns: the folder that holds each volume under its name.
-    static func unpack(_ folder: String) throws -> String {
+    /// - Returns: the directory that holds each volume under its name.
+    static func unpack(_ directory: String) throws -> String {
         let script = #"rm -rf -- "$3/tree" && mkdir -- "$3/tree" && exec "$1" "$2" unpack "$3""#
-        let run = try InsideRun.unpack(
-            script, [try ProgramSearch.installed(), SnapshotWorker.verb, folder], into: folder)
+        let run = try UserNamespaceRun.unpack(
+            script, [try ProgramSearch.installed(), SnapshotWorker.subcommand, directory], into: directory)
         guard run.hasSucceeded else {
-            throw Complaint(
-                "the snapshot can't be unpacked: \(ImageTrouble.lastWords(run.complaints))",
+            throw CommandError(
+                "the snapshot can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check the room on the disk, and mesh check for this user's ids")
         }
-        return folder + "/tree"
+        return directory + "/tree"
     }
 
-    /// Runs with the ids of the images. Each name is made anew, so that no path leads through a link.
-    static func run(_ folder: String) throws {
-        let index = try SnapshotStore.index(folder + "/index")
-        let top = Array((folder + "/tree").utf8)
+    /// Runs with the ids of the images. Each name is made again, so that no path leads through a link.
+    static func run(_ directory: String) throws {
+        let index = try SnapshotStore.index(directory + "/index")
+        let top = Array((directory + "/tree").utf8)
         var paths: [[UInt8]] = []
         for entry in index.entries {
             paths.append((entry.parent.map { paths[$0] } ?? top) + [UInt8(ascii: "/")] + entry.name)
@@ -33,7 +33,7 @@ enum SnapshotUnpacking {
                 case S_IFDIR: mkdir(path, 0o700)
                 case S_IFLNK: symlink(node.content.terminated, path)
                 case S_IFIFO: mkfifo(path, 0o600)
-                default: link(SnapshotStore.file(entry.node, in: folder), path)
+                default: link(SnapshotStore.file(entry.node, in: directory), path)
                 }
             try check(result, entry)
         }
@@ -43,13 +43,13 @@ enum SnapshotUnpacking {
         sync(zip(index.entries, paths).filter { index.nodes[$0.0.node]?.type == S_IFDIR }.map(\.1))
     }
 
-    /// Syncs the folders alone: the files are on the disk already, and a sync of the whole disk may take seconds.
+    /// Syncs the directories alone: the files are on the disk already, and a sync of the whole disk may take seconds.
     private static func sync(_ paths: [[UInt8]]) {
         for path in paths {
-            let folder = open(path.terminated, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)
-            guard folder >= 0 else { continue }
-            fsync(folder)
-            close(folder)
+            let directory = open(path.terminated, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)
+            guard directory >= 0 else { continue }
+            fsync(directory)
+            close(directory)
         }
     }
 
@@ -72,6 +72,6 @@ enum SnapshotUnpacking {
     private static func check(_ result: Int32, _ entry: SnapshotIndex.Entry) throws {
         guard result < 0 else { return }
         let reason = errorText(errno)
-        throw Complaint("\(String(decoding: entry.name, as: UTF8.self)): \(reason)", fix: "")
+        throw CommandError("\(String(decoding: entry.name, as: UTF8.self)): \(reason)", fix: "")
     }
 }

@@ -6,8 +6,8 @@ import Primitives
 import SystemIO
 
 package final class SnapshotWorker {
-    /// No verb of the command's own.
-    package static let verb = "volume-files"
+    /// A hidden subcommand.
+    package static let subcommand = "volume-files"
 
     enum Outcome: UInt64 {
         case same, changed, late
@@ -16,16 +16,16 @@ package final class SnapshotWorker {
     let stream: FramedStream
     private var process: pid_t = 0
 
-    /// - Parameter volumes: their folders.
+    /// - Parameter volumes: their directories.
     convenience init(into store: SnapshotStore, of volumes: [String]) throws {
-        try self.init(["scan", store.folder] + volumes, holding: store.lock)
+        try self.init(["scan", store.directory] + volumes, holding: store.lock)
     }
 
     /// - Parameter lock: stays locked while the worker lives, even if this process is killed.
     init(_ task: [String], holding lock: Int32? = nil) throws {
         let words =
             [try ProgramSearch.installed("mesh-launch"), "--inside-ids", try ProgramSearch.installed()]
-            + [SnapshotWorker.verb] + task
+            + [SnapshotWorker.subcommand] + task
         let (own, other) = try FramedStream.pair()
         defer { close(other.descriptor) }
         stream = own
@@ -36,7 +36,8 @@ package final class SnapshotWorker {
                 lock.map { .copy($0, to: STDOUT_FILENO) } ?? .null(STDOUT_FILENO),
             ])
         guard let started = start.spawn() else {
-            throw Complaint("\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
+            throw CommandError(
+                "\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
         process = started
     }
@@ -60,9 +61,9 @@ package final class SnapshotWorker {
         if let fields = try? CBORFields(array: answer, count: 2), let what = fields[0]?.asText,
             let fix = fields[1]?.asText
         {
-            throw Complaint(what, fix: fix)
+            throw CommandError(what, fix: fix)
         }
-        throw Complaint("the process that reads the volume has ended", fix: "see mesh check")
+        throw CommandError("the process that reads the volume has ended", fix: "see mesh check")
     }
 
     // MARK: The process itself
@@ -77,7 +78,7 @@ package final class SnapshotWorker {
             if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
             exit(0)
         } catch {
-            StandardError.write(Complaint(error).what + "\n")
+            StandardError.write(CommandError(error).what + "\n")
             exit(1)
         }
     }
@@ -97,7 +98,7 @@ package final class SnapshotWorker {
                 }
             } catch is SnapshotScan.Late {
                 answer = .unsigned(Outcome.late.rawValue)
-            } catch { answer = .array([.text(Complaint(error).what), .text(Complaint(error).fix)]) }
+            } catch { answer = .array([.text(CommandError(error).what), .text(CommandError(error).fix)]) }
             try? stream.send(answer.encoded())
         }
     }

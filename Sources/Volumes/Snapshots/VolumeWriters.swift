@@ -14,16 +14,16 @@ package struct VolumeWriters: Equatable {
     ///   - volumes: as `NAMESPACE/NAME`.
     ///   - withReaders: whether launches count that mount them read-only.
     package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
-        for name in entries(of: paths.instancesFolder) {
-            let folder = "\(paths.instancesFolder)/\(name)"
-            guard let record = try? FileContent.read(folder + "/launch", atMost: 4_096),
+        for name in entries(of: paths.instancesDirectory) {
+            let directory = "\(paths.instancesDirectory)/\(name)"
+            guard let record = try? FileContent.read(directory + "/launch", atMost: 4_096),
                 let process = try? CBORFields(array: CBOR(canonical: record)).unsigned(0),
                 let bytes = try? FileContent.read(
-                    "\(folder)/\(MeshPaths.configurationName)", atMost: 16 << 20),
+                    "\(directory)/\(MeshPaths.configurationName)", atMost: 16 << 20),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
             else { continue }
             let mounted = withReaders ? configuration.namedVolumes() : configuration.writtenVolumes
-            if mounted.contains(where: volumes.contains), VolumeWriters.isLocked(folder + "/launch") {
+            if mounted.contains(where: volumes.contains), VolumeWriters.isLocked(directory + "/launch") {
                 launches.append(pid_t(clamping: process))
             }
         }
@@ -32,7 +32,7 @@ package struct VolumeWriters: Equatable {
     /// Another number once any launch has begun or ended.
     static func generation(_ paths: MeshPaths) -> [Int] {
         var status = stat()
-        return stat(paths.instancesFolder, &status) == 0
+        return stat(paths.instancesDirectory, &status) == 0
             ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
     }
 

@@ -29,7 +29,8 @@ package struct HomeChange {
         guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }),
             let step = try HomeChange.step(group, all, hosts)
         else { return nil }
-        (self.group, self.step) = (group, step)
+        self.group = group
+        self.step = step
         var operators = all.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }.map(
             \.hostStatus.host)
         switch step {
@@ -70,7 +71,7 @@ package struct HomeChange {
         case .repair(let home):
             // Without a lease a single status has led here, and any host can write one.
             guard try group.takesOver || HostLink(to: home, paths).peer.mayRun(group.workloads) else {
-                throw Complaint(
+                throw CommandError(
                     "\(home) claims newer data, and wasn't invited to run it", fix: "look at that host")
             }
             guard let group = try current() else { return nil }

@@ -18,12 +18,13 @@ package struct ChannelRule: Hashable, Sendable {
     package init(
         parsing text: String, namespace: String, trustDomain: String?
     ) throws(ConfigurationError) {
-        var (channels, peers) = (text, IdentityPattern?.none)
-        if let place = text.lastIndex(of: "@") {
-            channels = String(text[..<place])
+        var channels = text
+        var peers = IdentityPattern?.none
+        if let index = text.lastIndex(of: "@") {
+            channels = String(text[..<index])
             do throws(ConfigurationError) {
                 peers = try ConfigurationGrammar.pattern(
-                    String(text[text.index(after: place)...]), namespace: namespace, trustDomain: trustDomain)
+                    String(text[text.index(after: index)...]), namespace: namespace, trustDomain: trustDomain)
             } catch {
                 throw ConfigurationError(
                     "\"\(text)\": \(error.what)",
@@ -41,7 +42,8 @@ package struct ChannelRule: Hashable, Sendable {
                     : "write at most \(Limits.channelPatternBytesMaximum)")
         }
         if peers == IdentityPattern(namespace: .exactly(namespace), name: .any) { peers = nil }
-        (self.channels, self.peers) = (channels, peers)
+        self.channels = channels
+        self.peers = peers
     }
 
     package var spelling: String {

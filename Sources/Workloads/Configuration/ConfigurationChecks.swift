@@ -31,10 +31,10 @@ extension WorkloadConfiguration {
         found += withoutImage()
         found += withoutTime()
         found += withoutTag()
-        if let error = place.contradiction {
+        if let error = placement.contradiction {
             found.append(Contradiction(key: "instances", index: 0, error: error))
         }
-        if let error = place.data.backup?.contradiction {
+        if let error = placement.data.backup?.contradiction {
             found.append(Contradiction(key: "backup", index: 0, error: error))
         }
         found += channelsWithout()
@@ -68,7 +68,7 @@ extension WorkloadConfiguration {
                         fix: "write public for everything but private addresses")))
         }
         found += publishedPorts()
-        if consistency == .strong, place.count == .number(2) {
+        if consistency == .strong, placement.count == .number(2) {
             found.append(
                 Contradiction(
                     key: "instances", index: 0,
@@ -169,7 +169,7 @@ extension WorkloadConfiguration {
     }
 
     private func withoutTime() -> [Contradiction] {
-        [("schedule", schedule), ("update", place.update)].filter { !$1.isSet && $1 != Schedule() }.map {
+        [("schedule", schedule), ("update", placement.update)].filter { !$1.isSet && $1 != Schedule() }.map {
             key, _ in
             let error = ConfigurationError("\(key) names no time", fix: "add at: \"0 3 * * *\"")
             return Contradiction(key: key, index: 0, error: error)
@@ -177,7 +177,7 @@ extension WorkloadConfiguration {
     }
 
     private func withoutTag() -> [Contradiction] {
-        guard place.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
+        guard placement.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
         let error = ConfigurationError(
             "update follows the tag of an image, and there is none",
             fix: "write the image as nginx:1.27, without a digest; or leave update out")

@@ -211,7 +211,7 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    /// An absolute path of a unix socket, without `.` or `..`; also `unix:///run/x.sock`, and a folder's last slash.
+    /// An absolute path of a unix socket, without `.` or `..`; also `unix:///run/x.sock`, and a directory's last slash.
     package static func socketPath(_ written: String) throws(ConfigurationError) -> String {
         var text = written.hasPrefix("unix:///") ? String(written.dropFirst("unix://".count)) : written
         if text.hasSuffix("/") { text.removeLast() }

@@ -130,23 +130,23 @@ package indirect enum ConfigurationValue: Sendable {
 // MARK: - Rows
 
 extension ConfigurationKey {
-    typealias Place<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
+    typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
     /// A key of one value, which the later of two texts gives.
     static func single<Value: Equatable & Sendable>(
-        _ name: String, _ place: Place<Value>, form: Form = .text, _ change: Change, _ flag: Flag? = nil,
+        _ name: String, _ field: Field<Value>, form: Form = .text, _ change: Change, _ flag: Flag? = nil,
         example: String, _ explanation: String, value: @escaping @Sendable (Value) -> ConfigurationValue,
         read: @escaping @Sendable (String, ConfigurationNames) throws(ConfigurationError) -> Value
     ) -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: { (text, names, configuration) throws(ConfigurationError) in
-                configuration[keyPath: place] = try read(text, names)
+                configuration[keyPath: field] = try read(text, names)
             },
-            value: { value($0[keyPath: place]) },
-            differs: { $0[keyPath: place] != $1[keyPath: place] },
-            copy: { $1[keyPath: place] = $0[keyPath: place] },
-            extend: { $1[keyPath: place] = $0[keyPath: place] })
+            value: { value($0[keyPath: field]) },
+            differs: { $0[keyPath: field] != $1[keyPath: field] },
+            copy: { $1[keyPath: field] = $0[keyPath: field] },
+            extend: { $1[keyPath: field] = $0[keyPath: field] })
     }
 
     /// A key of many entries, one a text.
@@ -155,7 +155,7 @@ extension ConfigurationKey {
     ///   - none: a word that says what a list without entries says.
     ///   - replaces: whether an entry of a flag stands in place of one of the file.
     static func list<Entry: Equatable & Sendable>(
-        _ name: String, _ place: Place<[Entry]>, form: Form = .texts, _ change: Change, _ flag: Flag? = nil,
+        _ name: String, _ field: Field<[Entry]>, form: Form = .texts, _ change: Change, _ flag: Flag? = nil,
         example: String, _ explanation: String, none: String? = nil,
         value: @escaping @Sendable (Entry) -> ConfigurationValue,
         replaces: @escaping @Sendable (Entry, Entry) -> Bool = { _, _ in false },
@@ -165,16 +165,16 @@ extension ConfigurationKey {
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: { (text, names, configuration) throws(ConfigurationError) in
                 if let none, text.lowercased() == none { return }
-                configuration[keyPath: place].append(try read(text, names))
+                configuration[keyPath: field].append(try read(text, names))
             },
-            value: { .list($0[keyPath: place].map(value)) },
-            differs: { $0[keyPath: place] != $1[keyPath: place] },
-            copy: { $1[keyPath: place] = $0[keyPath: place] },
+            value: { .list($0[keyPath: field].map(value)) },
+            differs: { $0[keyPath: field] != $1[keyPath: field] },
+            copy: { $1[keyPath: field] = $0[keyPath: field] },
             extend: { additions, configuration in
-                for entry in additions[keyPath: place] {
-                    configuration[keyPath: place].removeAll { replaces(entry, $0) }
-                    if !configuration[keyPath: place].contains(entry) {
-                        configuration[keyPath: place].append(entry)
+                for entry in additions[keyPath: field] {
+                    configuration[keyPath: field].removeAll { replaces(entry, $0) }
+                    if !configuration[keyPath: field].contains(entry) {
+                        configuration[keyPath: field].append(entry)
                     }
                 }
             })

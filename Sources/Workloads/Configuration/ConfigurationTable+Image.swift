@@ -33,7 +33,7 @@ extension ConfigurationKey {
             replaces: { $0.prefix { $0 != "=" } == $1.prefix { $0 != "=" } },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.variable(text) }),
         .single(
-            "folder", \.image.folder, .atNextStart,
+            "folder", \.image.directory, .atNextStart,
             Flag("--workdir", "DIR", "where it begins, if not here"), example: "/srv",
             "The directory that the program begins in, if not the launcher's, or the image's.",
             value: { .text($0.isEmpty ? "none" : $0) },
@@ -121,16 +121,16 @@ extension ConfigurationKey {
                 how long the load must last before the number falls or rises.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try configuration.place.readInstances(text)
+                try configuration.placement.readInstances(text)
             },
             value: { configuration in
-                if let range = configuration.place.range { return range.value }
-                if case .number(let number) = configuration.place.count { return .text("\(number)") }
+                if let range = configuration.placement.range { return range.value }
+                if case .number(let number) = configuration.placement.count { return .text("\(number)") }
                 return .text("each-host")
             },
-            differs: { $0.place.count != $1.place.count || $0.place.range != $1.place.range },
-            copy: { ($1.place.count, $1.place.range) = ($0.place.count, $0.place.range) },
-            extend: { ($1.place.count, $1.place.range) = ($0.place.count, $0.place.range) }),
+            differs: { $0.placement.count != $1.placement.count || $0.placement.range != $1.placement.range },
+            copy: { ($1.placement.count, $1.placement.range) = ($0.placement.count, $0.placement.range) },
+            extend: { ($1.placement.count, $1.placement.range) = ($0.placement.count, $0.placement.range) }),
         ConfigurationKey(
             name: "available", form: .pairs, change: .ofKeeping, flag: nil, example: "2",
             explanation: """
@@ -138,11 +138,12 @@ extension ConfigurationKey {
                 all but one. Workloads with the same `group` are counted together: `{missing: 1, group: db}`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try InstanceBudget.read(text, into: &configuration.place.budget)
+                try InstanceBudget.read(text, into: &configuration.placement.budget)
             },
-            value: { $0.place.budget?.value ?? .text("none") },
-            differs: { $0.place.budget != $1.place.budget },
-            copy: { $1.place.budget = $0.place.budget }, extend: { $1.place.budget = $0.place.budget }),
+            value: { $0.placement.budget?.value ?? .text("none") },
+            differs: { $0.placement.budget != $1.placement.budget },
+            copy: { $1.placement.budget = $0.placement.budget },
+            extend: { $1.placement.budget = $0.placement.budget }),
         ConfigurationKey(
             name: "reserves", form: .pairs, change: .ofKeeping, flag: nil, example: "memory=512MiB",
             explanation: """
@@ -150,23 +151,24 @@ extension ConfigurationKey {
                 processors: 0.5}`. It limits nothing; `limits` does.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try ConfigurationGrammar.reserve(text, into: &configuration.place.reserve)
+                try ConfigurationGrammar.reserve(text, into: &configuration.placement.reserve)
             },
             value: { configuration in
-                let reserve = configuration.place.reserve
+                let reserve = configuration.placement.reserve
                 return .list(
                     (reserve.memory > 0 ? [.text("memory=\(reserve.memory)")] : [])
                         + (reserve.processors > 0 ? [.text("processors=\(reserve.processors)m")] : []))
             },
-            differs: { $0.place.reserve != $1.place.reserve },
-            copy: { $1.place.reserve = $0.place.reserve }, extend: { $1.place.reserve = $0.place.reserve }),
+            differs: { $0.placement.reserve != $1.placement.reserve },
+            copy: { $1.placement.reserve = $0.placement.reserve },
+            extend: { $1.placement.reserve = $0.placement.reserve }),
         .list(
-            "hosts", \.place.conditions, .ofKeeping, example: "disk=ssd",
+            "hosts", \.placement.conditions, .ofKeeping, example: "disk=ssd",
             "The hosts on which it may run: a host's name, `!b` for every host but b, or labels of hosts (`disk=ssd`, `disk!=ssd`).",
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.condition(text) }),
         .single(
-            "exclusive", \.place.isExclusive, .ofKeeping, example: "true",
+            "exclusive", \.placement.isExclusive, .ofKeeping, example: "true",
             """
             Whether it must never run twice, even for a moment: it then stays on one host until `mesh hosts drain`. A \
             named volume implies this.
@@ -176,7 +178,7 @@ extension ConfigurationKey {
                 try ConfigurationGrammar.flag(text, of: "exclusive")
             }),
         .single(
-            "copies", \.place.data.copies, .ofKeeping, example: "2",
+            "copies", \.placement.data.copies, .ofKeeping, example: "2",
             """
             On how many hosts the data of its named volumes is stored, its own host included. The copies are renewed each minute, \
             for which the program pauses for less than a second.
@@ -184,7 +186,7 @@ extension ConfigurationKey {
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
         .single(
-            "takeover", \.place.data.takesOver, .ofKeeping, example: "true",
+            "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
             """
             Whether another host goes on by itself from the newest copy when the host with its named volumes is lost. It needs \
             three hosts, and implies two `copies`. The program is killed whenever its host can't reach a majority for 4.5 s.
@@ -204,11 +206,11 @@ extension ConfigurationKey {
                 or `B2_` are variables for restic.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try BackupSettings.read(text, into: &configuration.place.data.backup)
+                try BackupSettings.read(text, into: &configuration.placement.data.backup)
             },
-            value: { $0.place.data.backup?.value ?? .text("none") },
-            differs: { $0.place.data.backup != $1.place.data.backup },
-            copy: { $1.place.data.backup = $0.place.data.backup },
-            extend: { $1.place.data.backup = $0.place.data.backup }),
+            value: { $0.placement.data.backup?.value ?? .text("none") },
+            differs: { $0.placement.data.backup != $1.placement.data.backup },
+            copy: { $1.placement.data.backup = $0.placement.data.backup },
+            extend: { $1.placement.data.backup = $0.placement.data.backup }),
     ]
 }

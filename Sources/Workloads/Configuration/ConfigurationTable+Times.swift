@@ -27,10 +27,11 @@ extension ConfigurationKey {
                 `schedule` has them.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
-                try configuration.place.update.read(text, of: "update")
+                try configuration.placement.update.read(text, of: "update")
             },
-            value: \.place.update.value, differs: { $0.place.update != $1.place.update },
-            copy: { $1.place.update = $0.place.update }, extend: { $1.place.update = $0.place.update }),
+            value: \.placement.update.value, differs: { $0.placement.update != $1.placement.update },
+            copy: { $1.placement.update = $0.placement.update },
+            extend: { $1.placement.update = $0.placement.update }),
         .single(
             "ready", \.readiness, form: .health, .ofKeeping, example: "http://localhost:8080/ready",
             """

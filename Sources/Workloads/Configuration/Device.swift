@@ -3,7 +3,7 @@
 import Primitives
 
 package enum Device: Hashable, Sendable {
-    /// `/dev/ttyUSB0:/dev/modem:rw`: a device's file, or a folder of them.
+    /// `/dev/ttyUSB0:/dev/modem:rw`: a device's file, or a directory of them.
     case path(String, target: String, permissions: String)
     /// `nvidia.com/gpu=all`: one that a CDI file describes. The kind `gpu` is that of any vendor.
     case described(kind: String, name: String)
@@ -29,9 +29,8 @@ package enum Device: Hashable, Sendable {
         let permissions = endsInPermissions(text) ? parts.removeLast() : "rwm"
         // Names below /dev/disk/by-path and /dev/serial/by-path have colons of their own.
         let split = parts.indices.dropFirst().first { parts[$0].hasPrefix("/") } ?? parts.count
-        let (source, target) = (
-            parts[..<split].joined(separator: ":"), parts[split...].joined(separator: ":")
-        )
+        let source = parts[..<split].joined(separator: ":")
+        let target = parts[split...].joined(separator: ":")
         guard !permissions.isEmpty, !parts.contains(""),
             let path = try? ConfigurationGrammar.volumeTarget(source),
             let place = try? ConfigurationGrammar.volumeTarget(target.isEmpty ? source : target),
@@ -66,26 +65,29 @@ package enum Device: Hashable, Sendable {
 
 /// What CDI files say that a program needs for some devices. `mesh` reads those files for the launcher and the runner.
 package struct DeviceEdits: Hashable, Sendable {
-    /// The hidden verb of `mesh` that takes CDI names and writes this.
-    package static let verb = "device-edits"
+    /// The hidden command of `mesh` that takes CDI names and writes this.
+    package static let subcommand = "device-edits"
 
-    package struct Place: Hashable, Sendable {
+    package struct Mount: Hashable, Sendable {
         package let source: String
         package let target: String
 
-        package init(_ source: String, at target: String) { (self.source, self.target) = (source, target) }
+        package init(_ source: String, at target: String) {
+            self.source = source
+            self.target = target
+        }
     }
 
-    package var nodes: [Place] = []
+    package var nodes: [Mount] = []
     /// The driver's libraries and tools.
-    package var readOnlyMounts: [Place] = []
-    package var writableMounts: [Place] = []
+    package var readOnlyMounts: [Mount] = []
+    package var writableMounts: [Mount] = []
     /// Symbolic links in the image; `source` is what a link holds.
-    package var links: [Place] = []
+    package var links: [Mount] = []
     /// `NAME=value`.
     package var environment: [String] = []
-    /// Folders with the driver's libraries that a loader doesn't search by itself.
-    package var libraryFolders: [String] = []
+    /// Directories with the driver's libraries that a loader doesn't search by itself.
+    package var libraryDirectories: [String] = []
     package var groups: [UInt32] = []
     /// What the files ask for, and isn't done.
     package var notes: [String] = []
@@ -98,26 +100,26 @@ package struct DeviceEdits: Hashable, Sendable {
         let places = [nodes, readOnlyMounts, writableMounts, links].map {
             $0.flatMap { [$0.source, $0.target] }
         }
-        let lists = places + [environment, libraryFolders, groups.map { "\($0)" }, notes, [failure]]
+        let lists = places + [environment, libraryDirectories, groups.map { "\($0)" }, notes, [failure]]
         return CBOR.array(lists.map { .texts($0) }).encoded()
     }
 
     package init?(canonical bytes: [UInt8]) {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 9) else { return nil }
         func texts(_ index: UInt64) -> [String] { fields.understood(index, as: \.asText) }
-        func places(_ index: UInt64) -> [Place] {
+        func places(_ index: UInt64) -> [Mount] {
             let texts = texts(index)
-            return stride(from: 1, to: texts.count, by: 2).map { Place(texts[$0 - 1], at: texts[$0]) }
+            return stride(from: 1, to: texts.count, by: 2).map { Mount(texts[$0 - 1], at: texts[$0]) }
         }
         (nodes, readOnlyMounts, writableMounts, links) = (places(0), places(1), places(2), places(3))
-        (environment, libraryFolders, groups) = (texts(4), texts(5), texts(6).compactMap { UInt32($0) })
+        (environment, libraryDirectories, groups) = (texts(4), texts(5), texts(6).compactMap { UInt32($0) })
         (notes, failure) = (texts(7), texts(8).joined())
     }
 }
 
 extension MeshPaths {
-    /// Where CDI files lie. A device of a later folder holds over one of the same name in an earlier one.
-    package var deviceFolders: [String] { ["/etc/cdi", "/var/run/cdi", config + "/cdi"] }
+    /// Where CDI files lie. A device of a later directory holds over one of the same name in an earlier one.
+    package var deviceDirectories: [String] { ["/etc/cdi", "/var/run/cdi", config + "/cdi"] }
 }
 
 extension WorkloadConfiguration {

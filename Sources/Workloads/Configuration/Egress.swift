@@ -4,18 +4,18 @@ import Primitives
 
 extension WorkloadConfiguration {
     package struct Egress: Hashable, Sendable {
-        package enum Place: Hashable, Sendable {
+        package enum Destination: Hashable, Sendable {
             /// A name, or one address, in lower case.
             case host(String)
             /// More than one address.
             case addresses(EgressAddresses)
         }
 
-        package var place: Place
+        package var destination: Destination
         package var ports: ClosedRange<UInt16>
 
-        package init(_ place: Place, _ ports: ClosedRange<UInt16>) {
-            self.place = place
+        package init(_ destination: Destination, _ ports: ClosedRange<UInt16>) {
+            self.destination = destination
             self.ports = ports
         }
 
@@ -23,14 +23,14 @@ extension WorkloadConfiguration {
 
         /// Nil for more than one.
         package var host: String? {
-            if case .host(let host) = place { return host }
+            if case .host(let host) = destination { return host }
             return nil
         }
 
         /// As in the config file.
         package var spelling: String {
             let target =
-                switch place {
+                switch destination {
                 case .host(let host): host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]" : host
                 case .addresses(let addresses): addresses.description
                 }

@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 /// Where an address lies, as the host's own kernel has it.
-package enum AddressPlace: Hashable, Sendable {
+package enum AddressScope: Hashable, Sendable {
     /// It is one of the host's own.
     case host
     /// In a network that the host is in.
@@ -32,16 +32,16 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether `address` is among these. A network never leads to the host itself, to what only the host may
     /// ask, or inside the mesh: such an address has a line of its own, or none.
-    package func contains(_ address: IPAddress, at place: @autoclosure () -> AddressPlace) -> Bool {
+    package func contains(_ address: IPAddress, at scope: @autoclosure () -> AddressScope) -> Bool {
         if let single { return single == address }
         guard let number = address.v4.map(IPv4Address.init(number:)), !number.isForHostAlone else {
             return false
         }
         let reach = AddressReach(number)
         return switch self {
-        case .network(let network): network.contains(address) && reach != .never && place() != .host
-        case .lan: reach == .inward && place() == .link
-        case .outside: reach == .outward && place() != .host
+        case .network(let network): network.contains(address) && reach != .never && scope() != .host
+        case .lan: reach == .inward && scope() == .link
+        case .outside: reach == .outward && scope() != .host
         }
     }
 
@@ -74,8 +74,8 @@ package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConverti
         return Endpoint(address, ports.lowerBound)
     }
 
-    package func contains(_ endpoint: Endpoint, at place: @autoclosure () -> AddressPlace) -> Bool {
-        ports.contains(endpoint.port) && addresses.contains(endpoint.address, at: place())
+    package func contains(_ endpoint: Endpoint, at scope: @autoclosure () -> AddressScope) -> Bool {
+        ports.contains(endpoint.port) && addresses.contains(endpoint.address, at: scope())
     }
 
     package var description: String { "\(addresses):\(ports.spelledPorts)" }

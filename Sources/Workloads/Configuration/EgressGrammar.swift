@@ -19,8 +19,8 @@ extension WorkloadConfiguration.Egress {
         guard url == nil || ports != nil else {
             throw ConfigurationError("\"\(text)\" has no port", fix: "write \(name):443, or its other port")
         }
-        let place = try WorkloadConfiguration.Egress.place(name, in: text)
-        self.init(place, ports ?? .allPorts)
+        let destination = try WorkloadConfiguration.Egress.destination(name, in: text)
+        self.init(destination, ports ?? .allPorts)
         // What releases have read before is told of elsewhere, so that it goes on launching.
         if let host, self.ports.count > 1,
             let error = WorkloadConfiguration.Egress.obstacle(to: host, in: text)
@@ -50,7 +50,8 @@ extension WorkloadConfiguration.Egress {
         return (host, String(text[text.index(after: colon)...]))
     }
 
-    private static func place(_ name: String, in text: String) throws(ConfigurationError) -> Place {
+    private static func destination(_ name: String, in text: String) throws(ConfigurationError) -> Destination
+    {
         let host = name.hasSuffix(".") && name.utf8.count > 1 ? String(name.dropLast()) : name
         switch host {
         case "public": return .addresses(.outside)
@@ -73,7 +74,7 @@ extension WorkloadConfiguration.Egress {
         return .host(host)
     }
 
-    private static func network(_ name: String, in text: String) throws(ConfigurationError) -> Place {
+    private static func network(_ name: String, in text: String) throws(ConfigurationError) -> Destination {
         let network = try IPNetwork(parsing: name)
         guard network.address.isIPv4 else { throw onlyIPv4(text, "a network of IPv6") }
         guard network.length < 32 else { return .host("\(network.address)") }
@@ -137,7 +138,8 @@ extension ConfigurationGrammar {
             let port = try port(text)
             return port...port
         }
-        let (first, last) = (try port(ends[0]), try port(ends[1]))
+        let first = try port(ends[0])
+        let last = try port(ends[1])
         guard first <= last else {
             throw ConfigurationError("\"\(text)\" ends before it begins", fix: "write \(last)-\(first)")
         }

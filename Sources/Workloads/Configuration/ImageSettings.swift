@@ -9,8 +9,8 @@ package struct ImageSettings: Hashable, Sendable {
     package var entrypoint: [String] = []
     /// `NAME=value`, for the program.
     package var environment: [String] = []
-    /// Where the program begins; empty for the image's folder, or the launcher's.
-    package var folder = ""
+    /// Where the program begins; empty for the image's directory, or the launcher's.
+    package var directory = ""
     package var volumes: [Volume] = []
     package var devices: [Device] = []
     /// What the program takes its host's name to be; empty for the workload's.
@@ -28,9 +28,9 @@ package struct ImageSettings: Hashable, Sendable {
 /// Something that lies in an image's tree: `data:/var/lib/data`, `/srv/www:/www:ro`, `memory:/run` or `memory/cache:/cache`.
 package struct Volume: Hashable, Sendable {
     package enum Source: Hashable, Sendable {
-        /// A folder that mesh keeps for the workload's namespace.
+        /// A directory that mesh keeps for the workload's namespace.
         case named(String)
-        /// A folder or file of the host's; one that doesn't begin with `/` is seen from where the launcher is.
+        /// A directory or file of the host's; one that doesn't begin with `/` is seen from where the launcher is.
         case path(String)
         /// In memory, and gone with the workload; of so many bytes, or 0 for half of the host's.
         case memory(UInt64)
@@ -65,7 +65,7 @@ package struct Volume: Hashable, Sendable {
 }
 
 extension Volume {
-    /// A shared folder that lies on the disk: `memory/disk.cache:/cache`. Earlier releases keep it in memory.
+    /// A shared directory that lies on the disk: `memory/disk.cache:/cache`. Earlier releases keep it in memory.
     package enum Scratch: String, CaseIterable, Sendable {
         /// It outlives the ends of an instance's program, until the program's image, command or variables change.
         case ofInstance = "disk."
@@ -246,7 +246,7 @@ extension ImageSettings {
     package var item: CBOR {
         let parts: [CBOR] = [
             .text(name), .texts(entrypoint), .texts(environment),
-            .text(folder), .texts(volumes.map(\.spelling)), .text(hostName),
+            .text(directory), .texts(volumes.map(\.spelling)), .text(hostName),
             .texts(capabilities), .bool(isReadOnly), .text(stopSignal),
         ]
         return .array(parts + (devices.isEmpty ? [] : [CBOR.texts(devices.map(\.spelling))]))
@@ -257,7 +257,7 @@ extension ImageSettings {
         name = try fields.text(0)
         entrypoint = try fields.texts(1)
         environment = try fields.texts(2)
-        folder = try fields.text(3)
+        directory = try fields.text(3)
         hostName = try fields.text(5)
         capabilities = try fields.texts(6)
         isReadOnly = try fields.bool(7)

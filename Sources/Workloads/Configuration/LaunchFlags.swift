@@ -1,5 +1,5 @@
-// What flags of mesh-launch said beside the config file, kept in the instance's folder: a reload puts them
-// over the file anew.
+// What flags of mesh-launch said beside the config file, kept in the instance's directory: a reload puts them
+// over the file again.
 
 import Identity
 import Primitives

@@ -10,7 +10,7 @@ import Identity
 import Primitives
 
 /// What a launcher or a sidecar knows beyond the first messages. Each new one that matters to the other side is one more.
-package enum LaunchSpeech {
+package enum LaunchProtocolLevel {
     /// `LauncherMessage.kept` and `.dials`, with what the sidecar says to them.
     package static let keeping: UInt64 = 1
     /// `LauncherMessage.leave` and `.port`, with what the sidecar says to them.
@@ -62,10 +62,10 @@ package enum SidecarMessage: Hashable, Sendable {
     case failed(String)
     /// The certificate is due, and no node answers: start one.
     case needsNode
-    /// Start the userland stack, in place of one that runs. Descriptors beside it: the stack's end of its
+    /// Start the user-space stack, in place of one that runs. Descriptors beside it: the stack's end of its
     /// channel, and its log. The sidecar itself may execute nothing.
     case startStack
-    /// End the userland stack, whatever it is doing.
+    /// End the user-space stack, whatever it is doing.
     case endStack
     /// Start the process that runs scripts, in place of one that runs. Descriptors beside it: its end of its
     /// channel, and its log.
@@ -73,7 +73,7 @@ package enum SidecarMessage: Hashable, Sendable {
     /// End the process that runs scripts, whatever it is doing.
     case endScripts
     /// Start the state's process, in place of one that runs. Descriptors beside it: its end of its channel, its log,
-    /// the replica's folder, and the folder's lock.
+    /// the replica's directory, and the directory's lock.
     case startState
     /// End the state's process, whatever it is doing.
     case endState
@@ -110,9 +110,9 @@ package struct SidecarStart: Hashable, Sendable {
     package var instance: InstanceID
     /// 1 at first, one more for each replacement of a sidecar under its workload.
     package var incarnation: UInt64
-    package var runtimeFolder: String
-    package var stateFolder: String
-    package var configFolder: String
+    package var runtimeDirectory: String
+    package var stateDirectory: String
+    package var configDirectory: String
     /// SHA-256 of the executable, where the launcher could read it.
     package var executableDigest: [UInt8]?
     /// What runs the executable, where it is a script.
@@ -127,17 +127,17 @@ package struct SidecarStart: Hashable, Sendable {
     package var executable: String
 
     package init(
-        configuration: [UInt8], instance: InstanceID, incarnation: UInt64, runtimeFolder: String,
-        stateFolder: String, configFolder: String, executableDigest: [UInt8]?,
+        configuration: [UInt8], instance: InstanceID, incarnation: UInt64, runtimeDirectory: String,
+        stateDirectory: String, configDirectory: String, executableDigest: [UInt8]?,
         interpreter: ScriptInterpreter? = nil, configurationPath: String?, joins: Bool,
         logsToStandardError: Bool, executable: String
     ) {
         self.configuration = configuration
         self.instance = instance
         self.incarnation = incarnation
-        self.runtimeFolder = runtimeFolder
-        self.stateFolder = stateFolder
-        self.configFolder = configFolder
+        self.runtimeDirectory = runtimeDirectory
+        self.stateDirectory = stateDirectory
+        self.configDirectory = configDirectory
         self.executableDigest = executableDigest
         self.interpreter = interpreter
         self.configurationPath = configurationPath
@@ -160,27 +160,27 @@ package struct SidecarNetwork: Hashable, Sendable {
     }
 }
 
-/// How the userland stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
+/// How the user-space stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
 package enum StackLaunch {
     package static let library = "libslirp.so.0"
     /// The stack ends with this code if it can't load the library: EX_UNAVAILABLE.
     package static let missingLibraryCode: Int32 = 69
-    package static let verb = "userland-stack"
+    package static let subcommand = "userland-stack"
     package static let channelDescriptor: Int32 = 3
     package static let tapDescriptor: Int32 = 4
 }
 
 /// How the process that runs scripts is started: `mesh-sidecar scripts`.
 package enum ScriptLaunch {
-    package static let verb = "scripts"
+    package static let subcommand = "scripts"
     package static let channelDescriptor: Int32 = 3
 }
 
 /// How the state's process is started: `mesh-sidecar state`.
 package enum StateLaunch {
-    package static let verb = "state"
+    package static let subcommand = "state"
     package static let channelDescriptor: Int32 = 3
-    package static let folderDescriptor: Int32 = 4
+    package static let directoryDescriptor: Int32 = 4
     package static let lockDescriptor: Int32 = 5
     /// An empty frame that the launcher writes to the channel. An earlier launcher closes the channel without it.
     package static let receipt: [UInt8] = [0, 0, 0, 0]
@@ -194,8 +194,8 @@ extension LauncherMessage {
         case .start(let start):
             CBOR.array([
                 .unsigned(1), .bytes(start.configuration), .bytes(start.instance.bytes),
-                .unsigned(start.incarnation), .text(start.runtimeFolder), .text(start.stateFolder),
-                .text(start.configFolder), start.executableDigest.map { .bytes($0) } ?? .null,
+                .unsigned(start.incarnation), .text(start.runtimeDirectory), .text(start.stateDirectory),
+                .text(start.configDirectory), start.executableDigest.map { .bytes($0) } ?? .null,
                 start.configurationPath.map { .text($0) } ?? .null, .bool(start.joins),
                 .bool(start.logsToStandardError), .text(start.executable),
                 start.interpreter?.item ?? .null,
@@ -250,9 +250,9 @@ extension SidecarStart {
         configuration = try fields.bytes(0)
         instance = try fields.bytes(1, as: InstanceID.init)
         incarnation = try fields.unsigned(2)
-        runtimeFolder = try fields.text(3)
-        stateFolder = try fields.text(4)
-        configFolder = try fields.text(5)
+        runtimeDirectory = try fields.text(3)
+        stateDirectory = try fields.text(4)
+        configDirectory = try fields.text(5)
         executableDigest = fields[6]?.asBytes
         configurationPath = fields[7]?.asText
         joins = try fields.bool(8)

@@ -44,7 +44,7 @@ extension ConfigurationGrammar {
 
 extension Limits {
     /// How much longer a launch takes to end while its state finishes a large change.
-    package static let stateClosingSpan = MonotonicTime.Span.seconds(60)
+    package static let stateClosingDuration = MonotonicTime.Duration.seconds(60)
     /// What a state may be given, in bytes.
     package static let stateMemoryMinimum: UInt64 = 1 << 20
     package static let stateMemoryMaximum: UInt64 = 1 << 60

@@ -1,12 +1,12 @@
-// Where mesh keeps its things. Pure: from a user id and the environment to folder names.
+// Where mesh keeps its things. Pure: from a user id and the environment to directory names.
 
 import Identity
 import Primitives
 
-/// The folders of one user's mesh. Sockets are short-lived and lie in `runtime`; keys, records and
+/// The directories of one user's mesh. Sockets are short-lived and lie in `runtime`; keys, records and
 /// trust lie in `state`.
 package struct MeshPaths: Hashable, Sendable {
-    /// Sockets and instance folders; never a world-writable place.
+    /// Sockets and instance directories; never a world-writable place.
     package let runtime: String
     /// Keys, trust bundles, records; 0700.
     package let state: String
@@ -27,9 +27,9 @@ package struct MeshPaths: Hashable, Sendable {
 
     /// - Parameters:
     ///   - userID: the effective user id.
-    ///   - home: the user's home folder, or nil where there is none that is the user's own.
+    ///   - home: the user's home directory, or nil where there is none that is the user's own.
     ///   - environment: looks a variable up; an empty value counts as absent.
-    ///   - isUsable: whether a folder exists (or its parent does and it can be made), belongs to the
+    ///   - isUsable: whether a directory exists (or its parent does and it can be made), belongs to the
     ///     user, and is nobody else's to write. Asked of candidates in order.
     package init(
         userID: UInt32, home: String?, environment: (String) -> String?, isUsable: (String) -> Bool
@@ -52,7 +52,7 @@ package struct MeshPaths: Hashable, Sendable {
         var runtime = variable("MESH_RUNTIME_DIR")
         // Where a runner has been, all of the user's mesh is where that is: what it keeps outlives the session.
         let lasting = state + "/run"
-        if runtime == nil, isUsable(MeshPaths.runnerFolder(below: lasting)) { runtime = lasting }
+        if runtime == nil, isUsable(MeshPaths.runnerDirectory(below: lasting)) { runtime = lasting }
         if runtime == nil, let session = variable("XDG_RUNTIME_DIR"), isUsable(session) {
             runtime = session + "/mesh"
         }
@@ -73,31 +73,33 @@ package struct MeshPaths: Hashable, Sendable {
 
     // MARK: Runtime
 
-    package var nodeFolder: String { runtime + "/node" }
-    package var topicsSocket: String { nodeFolder + "/topics.sock" }
-    package var issuerSocket: String { nodeFolder + "/issuer.sock" }
-    package var nodeLock: String { nodeFolder + "/lock" }
+    package var nodeDirectory: String { runtime + "/node" }
+    package var topicsSocket: String { nodeDirectory + "/topics.sock" }
+    package var issuerSocket: String { nodeDirectory + "/issuer.sock" }
+    package var nodeLock: String { nodeDirectory + "/lock" }
     /// What an issuer leaves for the next one while the machine is up.
-    package var issuerRightsFile: String { nodeFolder + "/rights" }
-    private static func runnerFolder(below runtime: String) -> String { runtime + "/runner" }
-    package var runnerFolder: String { MeshPaths.runnerFolder(below: runtime) }
-    package var runnerSocket: String { runnerFolder + "/runner.sock" }
-    package var runnerLock: String { runnerFolder + "/lock" }
-    package var instancesFolder: String { runtime + "/instances" }
+    package var issuerRightsFile: String { nodeDirectory + "/rights" }
+    private static func runnerDirectory(below runtime: String) -> String { runtime + "/runner" }
+    package var runnerDirectory: String { MeshPaths.runnerDirectory(below: runtime) }
+    package var runnerSocket: String { runnerDirectory + "/runner.sock" }
+    package var runnerLock: String { runnerDirectory + "/lock" }
+    package var instancesDirectory: String { runtime + "/instances" }
 
-    /// An instance's own folder: `admin.sock`, `peers.sock`, `config` (canonical form), `addresses`, `sidecar.log`,
+    /// An instance's own directory: `admin.sock`, `peers.sock`, `config` (canonical form), `addresses`, `sidecar.log`,
     /// `stack.log`. Named by the first 8 bytes of the instance id, which keeps socket paths short.
-    package func instanceFolder(_ instance: InstanceID) -> String {
-        instancesFolder + "/" + instance.bytes.prefix(8).hex
+    package func instanceDirectory(_ instance: InstanceID) -> String {
+        instancesDirectory + "/" + instance.bytes.prefix(8).hex
     }
 
     /// Where sidecars of the same user and host reach an instance's own.
-    package func peersSocket(of instance: InstanceID) -> String { instanceFolder(instance) + "/peers.sock" }
+    package func peersSocket(of instance: InstanceID) -> String {
+        instanceDirectory(instance) + "/peers.sock"
+    }
 
     // MARK: State
 
-    package var trustFolder: String { domain + "/trust" }
-    package var trustBundleFile: String { trustFolder + "/bundle" }
+    package var trustDirectory: String { domain + "/trust" }
+    package var trustBundleFile: String { trustDirectory + "/bundle" }
     /// The canonical form of a config file, by its content and that of the trust bundle.
     package func compiledFile(_ content: [UInt8], in bundle: [UInt8]) -> String {
         let key = SHA256.hash(SHA256.hash(content) + SHA256.hash(bundle)).hex
@@ -106,60 +108,60 @@ package struct MeshPaths: Hashable, Sendable {
     package static func compiledFile(_ kept: String, beside configuration: String) -> String {
         "\(configuration).\(kept.split(separator: "/").last ?? "")"
     }
-    package var discoveryKeyFile: String { trustFolder + "/discovery.key" }
+    package var discoveryKeyFile: String { trustDirectory + "/discovery.key" }
     /// A local domain's alone, and the mark of one.
-    package var rootKeyFile: String { trustFolder + "/root.key" }
-    package var issuerFolder: String { domain + "/issuer" }
-    package var issuerKeyFile: String { issuerFolder + "/issuer.key" }
-    package var issuerCertificateFile: String { issuerFolder + "/issuer.cert" }
+    package var rootKeyFile: String { trustDirectory + "/root.key" }
+    package var issuerDirectory: String { domain + "/issuer" }
+    package var issuerKeyFile: String { issuerDirectory + "/issuer.key" }
+    package var issuerCertificateFile: String { issuerDirectory + "/issuer.cert" }
     /// The key of a `mesh trust request` that waits for its grant.
     package var requestedKeyFile: String { domain + "/requested.key" }
-    package var policyFolder: String { domain + "/policy" }
+    package var policyDirectory: String { domain + "/policy" }
     /// Keeps the issuer from reading the domain's files while they are being changed.
     package var trustLockFile: String { domain + "/trust.lock" }
     /// The signed policy that this host's node holds.
-    package var policyFile: String { policyFolder + "/current" }
+    package var policyFile: String { policyDirectory + "/current" }
     /// Another one, as long as the two stand beside each other.
-    package var rivalPolicyFile: String { policyFolder + "/rival" }
+    package var rivalPolicyFile: String { policyDirectory + "/rival" }
     /// Of all policies that may be held at once, the current one's first.
     package var policyFiles: [String] {
         [policyFile, rivalPolicyFile]
             + (2..<Limits.policySettlesMaximum).map { "\(rivalPolicyFile)-\($0)" }
     }
     /// Signs policies: where an operator keeps the key on this host, and its certificate by the root.
-    package var policyKeyFile: String { policyKeyFolder + "/policy.key" }
-    package var policyCertificateFile: String { policyKeyFolder + "/policy.cert" }
-    package var policyKeyFolder: String { state + "/policy" }
+    package var policyKeyFile: String { policyKeyDirectory + "/policy.key" }
+    package var policyCertificateFile: String { policyKeyDirectory + "/policy.cert" }
+    package var policyKeyDirectory: String { state + "/policy" }
     /// The newest policy head that this host's issuer has seen; it never goes back.
-    package var issuerPolicyHeadFile: String { issuerFolder + "/policy.head" }
+    package var issuerPolicyHeadFile: String { issuerDirectory + "/policy.head" }
     package var nodeLog: String { domain + "/node.log" }
     package var runnerLog: String { state + "/runner.log" }
-    /// What a runner keeps: a folder for each namespace, and in it one for each workload.
-    package var keptFolder: String { state + "/kept" }
-    package var tombstonesFolder: String { state + "/node" }
+    /// What a runner keeps: a directory for each namespace, and in it one for each workload.
+    package var managedDirectory: String { state + "/kept" }
+    package var tombstonesDirectory: String { state + "/node" }
     /// What a node leaves for the next one: incarnations and tombstones.
-    package var nodeMemoryFile: String { tombstonesFolder + "/instances" }
+    package var nodeMemoryFile: String { tombstonesDirectory + "/instances" }
 
     // MARK: Configuration
 
     package var nodeConfigurationFile: String { config + "/node.yaml" }
 
-    /// A kept workload's own folder: `spec`, the config file that mesh-launch is given, `launch`, `output`.
-    package func keptFolder(_ workload: WorkloadName) -> String {
-        "\(keptFolder)/\(workload.namespace)/\(workload.name)"
+    /// A managed workload's own directory: `spec`, the config file that mesh-launch is given, `launch`, `output`.
+    package func managedDirectory(_ workload: WorkloadName) -> String {
+        "\(managedDirectory)/\(workload.namespace)/\(workload.name)"
     }
 
-    package func recordsFolder(_ workload: WorkloadName) -> String {
+    package func recordsDirectory(_ workload: WorkloadName) -> String {
         "\(state)/records/\(workload.namespace)/\(workload.name)"
     }
 
     /// The slots of a workload's state on this host: `slot-0`, `slot-1`, …, each one replica's.
-    package func stateDataFolder(_ workload: WorkloadName) -> String {
+    package func stateDataDirectory(_ workload: WorkloadName) -> String {
         "\(state)/data/\(workload.namespace)/\(workload.name)"
     }
 
     package func recordsFile(_ workload: WorkloadName, _ instance: InstanceID) -> String {
-        "\(recordsFolder(workload))/\(instance).jsonl"
+        "\(recordsDirectory(workload))/\(instance).jsonl"
     }
 }
 
@@ -167,7 +169,7 @@ extension MeshPaths {
     /// Of root, and of the node that serves all users.
     package static let systemRuntime = "/run/mesh"
     /// Another user's than root's while such a node runs.
-    package static let systemNodeFolder = systemRuntime + "/node"
+    package static let systemNodeDirectory = systemRuntime + "/node"
     package static let systemDomain = "/var/lib/mesh/system"
 
     package static let adminSocketName = "admin.sock"

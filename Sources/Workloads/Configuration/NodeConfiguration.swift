@@ -16,7 +16,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var discover: [String]
     /// Whether, and how fast, calls between other hosts go through this one: of `Relaying`; one entry, or none.
     package var relay: [String]
-    /// `host:port` of nodes of BitTorrent's hash table, by which the search on the internet begins; empty: the usual ones.
+    /// `host:port` of nodes of the DHT, by which the search on the internet begins; empty: the usual ones.
     package var bootstrap: [String]
     /// Where this host stands: one entry, or none.
     package var zone: [String]
@@ -37,9 +37,9 @@ package struct NodeConfiguration: Hashable, Sendable {
     package enum Discovery: String, CaseIterable, Sendable {
         /// Hosts are connected to wherever they have said that they are.
         case hosts
-        /// Hosts of one local network greet each other there.
+        /// Hosts of one local network discover each other there.
         case lan
-        /// Hosts leave their addresses in BitTorrent's hash table.
+        /// Hosts leave their addresses in the DHT.
         case internet
 
         /// What `mesh invite` and `mesh join` write: the internet is asked only where somebody has said so.
@@ -126,7 +126,7 @@ extension NodeConfiguration {
 /// A list of the node's config file.
 package struct NodeConfigurationKey: Sendable {
     package let name: String
-    package let place: any WritableKeyPath<NodeConfiguration, [String]> & Sendable
+    package let field: any WritableKeyPath<NodeConfiguration, [String]> & Sendable
     /// One entry.
     package let example: String
     /// For docs/CONFIGURATION.md.
@@ -136,13 +136,13 @@ package struct NodeConfigurationKey: Sendable {
 
     package static let all = [
         NodeConfigurationKey(
-            name: "listen", place: \.listen, example: "0.0.0.0:7400",
+            name: "listen", field: \.listen, example: "0.0.0.0:7400",
             explanation: "Where the nodes of other hosts may connect; without it, none may.",
             read: { (text) throws(ConfigurationError) in
                 try ConfigurationGrammar.endpoint(text, allowsAnyAddress: true)
             }),
         NodeConfigurationKey(
-            name: "advertise", place: \.advertise, example: "192.0.2.7:7400",
+            name: "advertise", field: \.advertise, example: "192.0.2.7:7400",
             explanation: """
                 The addresses under which others know this node. A seed of the same name is passed over, so that all \
                 hosts may share one file.
@@ -151,13 +151,13 @@ package struct NodeConfigurationKey: Sendable {
                 try ConfigurationGrammar.endpoint(text, allowsAnyAddress: false)
             }),
         NodeConfigurationKey(
-            name: "seeds", place: \.seeds, example: "node-b.example.com:7400",
+            name: "seeds", field: \.seeds, example: "node-b.example.com:7400",
             explanation: """
                 The nodes that this one connects to, and stays connected with; beyond 20 hosts while it has few other neighbours.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
         NodeConfigurationKey(
-            name: "discover", place: \.discover, example: "hosts",
+            name: "discover", field: \.discover, example: "hosts",
             explanation: """
                 Further ways in which this node finds others: `hosts` connects to every host of the domain where it has said that \
                 it is, so that they know each other when a seed ends. `lan` announces this host on the local network by multicast, so that \
@@ -171,21 +171,21 @@ package struct NodeConfigurationKey: Sendable {
                 return way.rawValue
             }),
         NodeConfigurationKey(
-            name: "relay", place: \.relay, example: "10MB",
+            name: "relay", field: \.relay, example: "10MB",
             explanation: """
                 Whether calls between other hosts, of which neither can connect to the other, may go through this one: `on` \
                 (the default), `off`, or a limit in bytes a second for all of them together.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.relay(text) }),
         NodeConfigurationKey(
-            name: "bootstrap", place: \.bootstrap, example: "dht.example.com:6881",
+            name: "bootstrap", field: \.bootstrap, example: "dht.example.com:6881",
             explanation: """
                 With `discover: internet`: the DHT nodes that are asked first. Without this line these are \
                 the usual public ones.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
         NodeConfigurationKey(
-            name: "zone", place: \.zone, example: "eu-west-1a",
+            name: "zone", field: \.zone, example: "eu-west-1a",
             explanation: """
                 Where this host stands: a building, a provider's zone. Callers prefer instances of their own zone to those \
                 of others. Without this line it is the zone that `mesh hosts label HOST zone=eu-west-1a` sets.

@@ -58,7 +58,7 @@ package struct Publication: Hashable, Sendable {
 
 extension WorkloadConfiguration {
     /// Whether clients from outside may come by their own addresses, which UDP's never do.
-    package var hasDoor: Bool {
+    package var hasPortProxy: Bool {
         publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayRule != nil
     }
 }
@@ -114,19 +114,19 @@ extension Publication {
 
     /// The address, where there is one, and the texts of the ports.
     private static func split(
-        _ place: String
+        _ location: String
     ) throws(ConfigurationError) -> (address: IPAddress?, ports: [String]) {
-        var rest = place
+        var rest = location
         var address: IPAddress?
-        if place.hasPrefix("["), let end = place.firstIndex(of: "]") {
-            let host = String(place[place.index(after: place.startIndex)..<end])
+        if location.hasPrefix("["), let end = location.firstIndex(of: "]") {
+            let host = String(location[location.index(after: location.startIndex)..<end])
             guard let literal = IPAddress(literal: host) else {
                 throw ConfigurationError("\"\(host)\" is not an address", fix: form)
             }
             address = literal
-            rest = String(place[place.index(after: end)...])
+            rest = String(location[location.index(after: end)...])
             guard rest.hasPrefix(":") else {
-                throw ConfigurationError("\"\(place)\" has no port", fix: form)
+                throw ConfigurationError("\"\(location)\" has no port", fix: form)
             }
             rest.removeFirst()
         }
@@ -142,7 +142,7 @@ extension Publication {
         } else if address == nil, ports.count == 3, ports[0] == "*" || ports[0].isEmpty {
             ports.removeFirst()
         } else if address == nil, ports.count > 3 {
-            throw ConfigurationError("\"\(place)\" is ambiguous", fix: "put an IPv6 address in [brackets]")
+            throw ConfigurationError("\"\(location)\" is ambiguous", fix: "put an IPv6 address in [brackets]")
         }
         return (address, ports)
     }

@@ -21,7 +21,7 @@ package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
 
     /// As the configuration has it.
     package var description: String {
-        OutputKeeping(bytes: bytes).description + (days == RecordBound().days ? "" : ",days=\(days)")
+        OutputRetention(bytes: bytes).description + (days == RecordBound().days ? "" : ",days=\(days)")
     }
 
     /// Of one file, so that those of an instance that runs take half of it.
@@ -32,7 +32,8 @@ extension ConfigurationGrammar {
     /// `128MiB`, or `128MiB,days=90`.
     package static func recordBound(_ text: String) throws(ConfigurationError) -> RecordBound {
         let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
-        let (least, most) = (Limits.recordBoundMinimum, Limits.recordBoundMaximum)
+        let least = Limits.recordBoundMinimum
+        let most = Limits.recordBoundMaximum
         guard let bytes = bytes(parts[0]), bytes >= Double(least), bytes <= Double(most) else {
             throw ConfigurationError(
                 "\"\(parts[0])\" is no amount of records", fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
@@ -76,8 +77,11 @@ package struct RecordSweep {
         package var isRunning: Bool
 
         package init(workload: String, instance: String, bytes: UInt64, modified: Int64, isRunning: Bool) {
-            (self.workload, self.instance, self.bytes) = (workload, instance, bytes)
-            (self.modified, self.isRunning) = (modified, isRunning)
+            self.workload = workload
+            self.instance = instance
+            self.bytes = bytes
+            self.modified = modified
+            self.isRunning = isRunning
         }
     }
 
@@ -99,7 +103,8 @@ package struct RecordSweep {
         for series in all.filter(\.isRunning) + ended {
             let own = bounds[series.workload]
             let bound = own ?? RecordBound()
-            let (bytes, count) = (used[series.workload, default: 0], counts[series.workload, default: 0])
+            let bytes = used[series.workload, default: 0]
+            let count = counts[series.workload, default: 0]
             let isKept =
                 series.isRunning
                 || bytes + series.bytes <= bound.bytes && count < Limits.recordSeriesMaximum
@@ -128,7 +133,10 @@ package struct RecordRemoval: Hashable, Sendable {
     package var until: WallTime
 
     package init(workload: String, instances: Int, bytes: UInt64, until: WallTime) {
-        (self.workload, self.instances, self.bytes, self.until) = (workload, instances, bytes, until)
+        self.workload = workload
+        self.instances = instances
+        self.bytes = bytes
+        self.until = until
     }
 
     /// One for each workload, by their names.

@@ -123,7 +123,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     /// Where spans of flows go; nil for nowhere.
     package var telemetry: TelemetryEndpoint?
     /// How much is kept of what the program says where it has no terminal; nil for nothing.
-    package var log: OutputKeeping?
+    package var log: OutputRetention?
     package var health: HealthCheck?
     package var restart = WorkloadSpec.Restart.always
     package var needs: [Need] = []
@@ -134,7 +134,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var image = ImageSettings()
     /// What it calls others, beside their names in the mesh.
     package var names: [KnownName] = []
-    package var place = PlaceSettings()
+    package var placement = PlacementSettings()
     /// The most that it may take of its host.
     package var limits = ResourceLimits()
 
@@ -222,7 +222,7 @@ extension WorkloadConfiguration {
         static let ends: UInt64 = 34
         static let image: UInt64 = 36
         static let names: UInt64 = 38
-        static let place: UInt64 = 40
+        static let placement: UInt64 = 40
         static let targets: UInt64 = 42
         static let network: UInt64 = 210
         static let schedule: UInt64 = 44
@@ -280,7 +280,7 @@ extension WorkloadConfiguration {
         if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
         if image != ImageSettings() { fields[Key.image] = image.item }
         if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
-        if place != PlaceSettings() { fields[Key.place] = place.item }
+        if placement != PlacementSettings() { fields[Key.placement] = placement.item }
         if limits.isSet { fields[Key.limits] = limits.item }
         if !targets.isEmpty { fields[Key.targets] = WorkloadConfiguration.item(of: targets) }
         fields[Key.network] = network.item
@@ -352,7 +352,7 @@ extension WorkloadConfiguration {
         try Egress.insert(fields.optionalArray(Key.egressRanges, "egress"), into: &egress)
         publish = try fields.optionalArray(Key.publish, "publish").map(Publication.init)
         if let item = fields[Key.recordBound] { recordBound = try RecordBound(item) }
-        if let item = fields[Key.log] { log = try OutputKeeping(item) }
+        if let item = fields[Key.log] { log = try OutputRetention(item) }
         if let item = fields[Key.health] { health = try HealthCheck(item) }
         if fields.has(Key.restart) {
             restart = try fields.choice(Key.restart, "restart")
@@ -367,7 +367,7 @@ extension WorkloadConfiguration {
                 try ConfigurationGrammar.knownName($0, namespace: workload.namespace)
             }
         }
-        if let item = fields[Key.place] { place = try PlaceSettings(item) }
+        if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
         if let item = fields[Key.limits] { limits = try ResourceLimits(item) }
         if let item = fields[Key.schedule] { schedule = try Schedule(item) }
         if let item = fields[Key.readiness] { readiness = try Readiness(item) }

@@ -6,7 +6,7 @@ package struct ImageProgram: Hashable, Sendable {
     /// The program and its arguments.
     package var words: [String]
     package var environment: [String]
-    package var folder: String
+    package var directory: String
     /// Of the image's own, where no volume of the configuration lies.
     package var volumes: [String]
     package var stopSignal: Int32
@@ -33,12 +33,13 @@ package struct ImageProgram: Hashable, Sendable {
             variables.append(variable)
         }
         environment = variables
-        let folder = settings.folder.isEmpty ? image.folder : settings.folder
-        // One that is written without its beginning is meant from the image's own folder on.
-        let isWhole = folder.isEmpty || folder.hasPrefix("/")
-        let start = image.folder.hasPrefix("/") ? image.folder : "/"
-        self.folder =
-            folder.isEmpty ? "/" : isWhole ? folder : start + (start.hasSuffix("/") ? "" : "/") + folder
+        let directory = settings.directory.isEmpty ? image.directory : settings.directory
+        // One that is written without its beginning is meant from the image's own directory on.
+        let isWhole = directory.isEmpty || directory.hasPrefix("/")
+        let start = image.directory.hasPrefix("/") ? image.directory : "/"
+        self.directory =
+            directory.isEmpty
+            ? "/" : isWhole ? directory : start + (start.hasSuffix("/") ? "" : "/") + directory
         volumes = image.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }.filter { target in
             !settings.volumes.contains { $0.target == target }
         }

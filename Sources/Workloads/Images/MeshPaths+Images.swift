@@ -7,7 +7,7 @@
 //               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       what is only just being brought here
-//               /changes      what workloads have changed, see `ImageChanges` and `LeftChanges`
+//               /changes      what workloads have changed, see `ImageChanges` and `OrphanedChanges`
 //   STATE/volumes/NAMESPACE/NAME
 //                /.snapshots          see `SnapshotStore`
 //                /.records            a `VolumeRecord` for each volume and copy
@@ -18,43 +18,43 @@ import Identity
 import Primitives
 
 extension MeshPaths {
-    package var imagesFolder: String { state + "/images" }
-    package var imageBlobsFolder: String { imagesFolder + "/blobs" }
-    package var imageLayoutsFolder: String { imagesFolder + "/layouts" }
-    package var imageTreesFolder: String { imagesFolder + "/trees" }
-    package var imageNamesFolder: String { imagesFolder + "/names" }
-    package var pinnedImagesFolder: String { imagesFolder + "/pinned" }
-    package var imageUpdatesFolder: String { imagesFolder + "/updates" }
-    package var comingImagesFolder: String { imagesFolder + "/coming" }
-    package var imageChangesFolder: String { imagesFolder + "/changes" }
+    package var imagesDirectory: String { state + "/images" }
+    package var imageBlobsDirectory: String { imagesDirectory + "/blobs" }
+    package var imageLayoutsDirectory: String { imagesDirectory + "/layouts" }
+    package var imageTreesDirectory: String { imagesDirectory + "/trees" }
+    package var imageNamesDirectory: String { imagesDirectory + "/names" }
+    package var pinnedImagesDirectory: String { imagesDirectory + "/pinned" }
+    package var imageUpdatesDirectory: String { imagesDirectory + "/updates" }
+    package var comingImagesDirectory: String { imagesDirectory + "/coming" }
+    package var imageChangesDirectory: String { imagesDirectory + "/changes" }
 
     package func imageFile(_ name: ImageName) -> String {
-        "\(imageNamesFolder)/\(SHA256.hash(Array(name.full.utf8)).hex)"
+        "\(imageNamesDirectory)/\(SHA256.hash(Array(name.full.utf8)).hex)"
     }
 
     package func imageFile(_ name: ImageName, pinned digest: String) -> String {
-        "\(pinnedImagesFolder)/\(SHA256.hash(Array("\(name.full) \(digest)".utf8)).hex)"
+        "\(pinnedImagesDirectory)/\(SHA256.hash(Array("\(name.full) \(digest)".utf8)).hex)"
     }
 
     /// Why the last look for a newer image has failed; missing where it hasn't.
     package func updateFailureFile(_ workload: WorkloadName) -> String {
-        "\(imageUpdatesFolder)/\(workload.namespace).\(workload.name).failure"
+        "\(imageUpdatesDirectory)/\(workload.namespace).\(workload.name).failure"
     }
 
-    package func imageTree(_ image: StoredImage) -> String { "\(imageTreesFolder)/\(image.treeName)" }
+    package func imageTree(_ image: StoredImage) -> String { "\(imageTreesDirectory)/\(image.treeName)" }
 
-    /// What a kept workload has changed in its image's files, a folder for each instance: `0`, `1`, …
-    package func keptChangesFolder(_ workload: WorkloadName) -> String {
-        "\(imageChangesFolder)/kept/\(workload.namespace)/\(workload.name)"
+    /// What a managed workload has changed in its image's files, a directory for each instance: `0`, `1`, …
+    package func managedChangesDirectory(_ workload: WorkloadName) -> String {
+        "\(imageChangesDirectory)/kept/\(workload.namespace)/\(workload.name)"
     }
 
     /// Begins the name of changes whose instance has left this host.
     package static let leftChangesPrefix = "left."
 
     /// The hidden command of `mesh` that sets the volumes among such changes aside.
-    package static let leftChangesVerb = "sweep-left-changes"
+    package static let orphanedChangesSubcommand = "sweep-left-changes"
 
-    /// A volume that the image declares, in an instance's folder of changes.
+    /// A volume that the image declares, in an instance's directory of changes.
     package static func imageVolume(at target: String, in changes: String) -> String {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
     }
@@ -68,21 +68,21 @@ extension MeshPaths {
     /// The digests of the images that a launch is to run, where its order pins them.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
 
-    package var volumesFolder: String { state + "/volumes" }
+    package var volumesDirectory: String { state + "/volumes" }
     /// On the volumes' own disk, under a name that no namespace has.
-    package var snapshotsFolder: String { volumesFolder + "/.snapshots" }
-    package var volumeRecordsFolder: String { volumesFolder + "/.records" }
-    package var backupKeysFolder: String { volumesFolder + "/.keys" }
-    package var backupsFolder: String { volumesFolder + "/.backups" }
+    package var snapshotsDirectory: String { volumesDirectory + "/.snapshots" }
+    package var volumeRecordsDirectory: String { volumesDirectory + "/.records" }
+    package var backupKeysDirectory: String { volumesDirectory + "/.keys" }
+    package var backupsDirectory: String { volumesDirectory + "/.backups" }
 
     /// While this file exists, the directory of that volume holds frozen files, and no data (`GeneratedVolume`).
     ///
     /// - Parameter volume: as `NAMESPACE/NAME`.
     package func frozenMark(of volume: String) -> String {
-        "\(volumeRecordsFolder)/frozen.\(volume.split(separator: "/").joined(separator: "."))"
+        "\(volumeRecordsDirectory)/frozen.\(volume.split(separator: "/").joined(separator: "."))"
     }
 
-    package func volumeFolder(_ name: String, of namespace: String) -> String {
-        "\(volumesFolder)/\(namespace)/\(name)"
+    package func volumeDirectory(_ name: String, of namespace: String) -> String {
+        "\(volumesDirectory)/\(namespace)/\(name)"
     }
 }

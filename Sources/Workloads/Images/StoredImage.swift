@@ -13,7 +13,7 @@ package struct StoredImage: Hashable, Sendable {
     package var environment: [String] = []
     /// `www-data`, `33` or `33:33`; empty for root.
     package var user = ""
-    package var folder = ""
+    package var directory = ""
     package var volumes: [String] = []
     /// `80/tcp`.
     package var ports: [String] = []
@@ -35,10 +35,10 @@ package struct StoredImage: Hashable, Sendable {
         self.digest = digest
     }
 
-    /// The last part of the digest, by which its folders are called.
+    /// The last part of the digest, by which its directories are called.
     package var hash: String { String(digest.dropFirst("sha256:".count)) }
 
-    /// The folder of its files, which are others where they have all one owner.
+    /// The directory of its files, which are others where they have all one owner.
     package var treeName: String { hasOneOwner ? hash + ".one" : hash }
 }
 
@@ -52,7 +52,7 @@ extension StoredImage {
         static let command: UInt64 = 5
         static let environment: UInt64 = 6
         static let user: UInt64 = 7
-        static let folder: UInt64 = 8
+        static let directory: UInt64 = 8
         static let volumes: UInt64 = 9
         static let ports: UInt64 = 10
         static let stopSignal: UInt64 = 11
@@ -72,7 +72,7 @@ extension StoredImage {
         fields.known[Key.command] = .texts(command)
         fields.known[Key.environment] = .texts(environment)
         fields.known[Key.user] = .text(user)
-        fields.known[Key.folder] = .text(folder)
+        fields.known[Key.directory] = .text(directory)
         fields.known[Key.volumes] = .texts(volumes)
         fields.known[Key.ports] = .texts(ports)
         fields.known[Key.stopSignal] = .text(stopSignal)
@@ -90,13 +90,13 @@ extension StoredImage {
             .known
         do throws(CBORError) {
             self.init(name: try fields.text(Key.name, "name"), digest: try fields.text(Key.digest, "digest"))
-            // It becomes the name of a folder.
+            // It becomes the name of a directory.
             guard ImageName.isDigest(digest) else { throw .unexpected(field: "digest") }
             entrypoint = try fields.texts(Key.entrypoint, "entrypoint")
             command = try fields.texts(Key.command, "command")
             environment = try fields.texts(Key.environment, "environment")
             user = try fields.text(Key.user, "user")
-            folder = try fields.text(Key.folder, "folder")
+            directory = try fields.text(Key.directory, "folder")
             volumes = try fields.texts(Key.volumes, "volumes")
             ports = try fields.texts(Key.ports, "ports")
             stopSignal = try fields.text(Key.stopSignal, "stop signal")
@@ -107,7 +107,7 @@ extension StoredImage {
             arrived = try fields.unsigned(Key.arrived, "arrived")
             hasOneOwner = try fields.bool(Key.hasOneOwner, "owner")
             // A zero would end a string before its end.
-            for text in entrypoint + command + environment + volumes + [user, folder]
+            for text in entrypoint + command + environment + volumes + [user, directory]
             where text.utf8.contains(0) { throw .unexpected(field: "text") }
         } catch { throw .malformed(error) }
     }

@@ -129,7 +129,7 @@ extension DNSQuestion {
     /// The type of questions for services (RFC 2782).
     package static let services: UInt16 = 33
 
-    package func answer(services: [ServicePlace]) -> [UInt8] {
+    package func answer(services: [ServiceTarget]) -> [UInt8] {
         let records = services.map { place in
             // Priority and weight are the same for all.
             let data =

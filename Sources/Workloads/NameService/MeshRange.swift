@@ -1,6 +1,6 @@
 // The IPv4 addresses by which one workload sees the mesh: a /15.
 //
-//   x.y.0.1        the gateway of the userland stack      x.y.0.53       the name service
+//   x.y.0.1        the gateway of the user-space stack      x.y.0.53       the name service
 //   x.y.0.2        reserved for libslirp                  x.y.0.63       `state.mesh`
 //   x.y.1.0 …      workloads                              x.(y+1).1.0 …  their local halves
 //
@@ -75,7 +75,7 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
     package static let statePort = ServicePort(6379, .tcp)
 }
 
-/// The ranges of one launch, as its launcher leaves them in the instance's folder.
+/// The ranges of one launch, as its launcher leaves them in the instance's directory.
 package struct LaunchRanges: Hashable, Sendable {
     package var own: MeshRange
     /// On `veth`, peers are reached by their addresses in this range, too: a peer that has it tells others such addresses.

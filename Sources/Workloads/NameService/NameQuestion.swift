@@ -24,7 +24,7 @@ package struct NameQuestion: Hashable, Sendable {
     package var isOfRecords: Bool { type > 0 && type != 41 && !(128...255).contains(type) }
 }
 
-package struct ServicePlace: Hashable, Sendable {
+package struct ServiceTarget: Hashable, Sendable {
     package let host: String
     package let port: UInt16
 
@@ -39,7 +39,7 @@ package enum NameAnswer: Hashable, Sendable {
     case addresses([IPAddress])
     case pointer(String)
     /// Where a service is to be had: hosts and ports.
-    case services([ServicePlace])
+    case services([ServiceTarget])
     /// The name exists, but not with an address of this kind: NOERROR without records.
     case noData
     case nameError

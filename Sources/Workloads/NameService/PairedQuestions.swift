@@ -28,8 +28,8 @@ package struct PairedQuestions: Sendable {
             asked.append(question)
             return false
         case .aaaa:
-            guard let place = asked.lastIndex(of: question) else { return false }
-            asked.remove(at: place)
+            guard let index = asked.lastIndex(of: question) else { return false }
+            asked.remove(at: index)
             return true
         case .ptr, .other: return false
         }

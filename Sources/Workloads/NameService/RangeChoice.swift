@@ -30,14 +30,14 @@ package struct RangeChoice {
     /// Whether `egress` names a place inside the range, which the workload couldn't reach then.
     private func hidesEgress(_ range: MeshRange) -> Bool {
         guard range != .original else { return false }
-        let hasLAN = configuration.egress.contains { $0.place == .addresses(.lan) }
+        let hasLAN = configuration.egress.contains { $0.destination == .addresses(.lan) }
         return egressNetworks.contains { $0.length >= 15 && range.overlaps($0) }
             || hasLAN && hostNetworks.contains(where: range.overlaps)
     }
 
     private var egressNetworks: [IPNetwork] {
         configuration.egress.compactMap { line in
-            switch line.place {
+            switch line.destination {
             case .host(let host): IPAddress(literal: host).map { IPNetwork($0, 32) }
             // A line for all addresses says nothing about which are in use.
             case .addresses(.network(let network)): network.length >= 8 ? network : nil

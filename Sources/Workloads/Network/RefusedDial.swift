@@ -80,7 +80,10 @@ package struct SentPacket {
             let source = IPAddress(Array(bytes[addresses..<addresses + size])),
             let destination = IPAddress(Array(bytes[addresses + size..<addresses + 2 * size]))
         else { return nil }
-        (self.source, self.destination, self.protocol, payload) = (source, destination, bytes[kind], header)
+        self.source = source
+        self.destination = destination
+        self.protocol = bytes[kind]
+        payload = header
     }
 
     package var isICMP: Bool { `protocol` == (source.isIPv4 ? 1 : 58) }

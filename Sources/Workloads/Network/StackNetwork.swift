@@ -1,4 +1,4 @@
-// The virtual network that the userland stack stands for, and the addresses beyond it.
+// The virtual network that the user-space stack stands for, and the addresses beyond it.
 
 package enum StackNetwork {
     /// Above 21,885 libslirp, which doesn't scale its window, stops sending window updates.

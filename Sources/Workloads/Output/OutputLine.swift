@@ -53,18 +53,18 @@ package struct OutputLine: Equatable, Sendable {
 }
 
 extension MeshPaths {
-    /// The logs of a workload: a folder for each instance that runs beside others, `0`, `1`, …, which those that
+    /// The logs of a workload: a directory for each instance that runs beside others, `0`, `1`, …, which those that
     /// follow it go on with.
-    package func outputFolder(_ workload: WorkloadName) -> String {
+    package func outputDirectory(_ workload: WorkloadName) -> String {
         "\(state)/logs/\(workload.namespace)/\(workload.name)"
     }
 
-    /// Of a workload with several programs each has folders of its own: `0.worker`.
-    package static func outputFolderName(_ number: Int, program: String?) -> String {
+    /// Of a workload with several programs each has directories of its own: `0.worker`.
+    package static func outputDirectoryName(_ number: Int, program: String?) -> String {
         "\(number)" + (program.map { ".\($0)" } ?? "")
     }
 
-    /// In such a folder; older ones are `output.log.1` and so on.
+    /// In such a directory; older ones are `output.log.1` and so on.
     package static let outputName = "output.log"
     /// Locked by the launcher that writes, for fcntl(2).
     package static let outputLockName = "lock"

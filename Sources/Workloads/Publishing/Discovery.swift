@@ -74,7 +74,9 @@ package struct DiscoveryDatagram: Hashable, Sendable {
     package static let bytesMaximum = 9_000
 
     package init(source: Endpoint, destination: Endpoint, data: [UInt8]) {
-        (self.source, self.destination, self.data) = (source, destination, data)
+        self.source = source
+        self.destination = destination
+        self.data = data
     }
 
     /// Nil for other packets, and for fragments.

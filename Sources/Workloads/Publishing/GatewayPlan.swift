@@ -48,7 +48,7 @@ package enum GatewayPlan {
             "mesh: 1\nnamespace: \(gateway.workload.namespace)\nworkload: \(gateway.workload.name)\n"
             + list("calls", gateway.calls.map(\.spelling)) + list("publish", gateway.publish.map(\.text))
         var spec = WorkloadSpec(
-            workload: gateway.workload, configuration: Array(text.utf8), source: "mesh", folder: "/")
+            workload: gateway.workload, configuration: Array(text.utf8), source: "mesh", directory: "/")
         spec.compiled = gateway.encoded()
         spec.statedLaunchVersion = 1
         return spec

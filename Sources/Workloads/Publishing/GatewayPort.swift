@@ -1,4 +1,4 @@
-// A port of a host's gateway, and whether it is open. The launcher notes them in the instance's folder, and the runner tells all hosts.
+// A port of a host's gateway, and whether it is open. The launcher notes them in the instance's directory, and the runner tells all hosts.
 
 import Primitives
 
@@ -7,9 +7,12 @@ package struct GatewayPort: Hashable, Sendable {
     /// 0 where it is open, else the errno of bind(2); nil before it was tried.
     package var result: Int32?
 
-    package init(_ line: Publication, result: Int32?) { (self.line, self.result) = (line, result) }
+    package init(_ line: Publication, result: Int32?) {
+        self.line = line
+        self.result = result
+    }
 
-    /// The launcher's file, in the instance's folder.
+    /// The launcher's file, in the instance's directory.
     package static let fileName = "ports"
 
     package var item: CBOR { .array([line.item, result.map { .unsigned(UInt64(clamping: $0)) } ?? .null]) }

@@ -1,13 +1,13 @@
 // Where a published port leads that isn't the workload's own. Policies are asked about that callee.
 //
-// Earlier releases open such ports by a door: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose command
-// names the callee of each port. This release runs a door's config without that program.
+// Earlier releases open such ports by a port relay: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose command
+// names the callee of each port. This release runs a port relay's config without that program.
 
 import Identity
 import Primitives
 
 package struct PortTarget: Hashable, Sendable {
-    /// Where the door's program listens, inside its own network.
+    /// Where the port relay's program listens, inside its own network.
     package var port: ServicePort
     package var callee: WorkloadName
     /// The callee's.
@@ -46,23 +46,24 @@ extension WorkloadConfiguration {
         if let callee = publication.callee {
             return PortTarget(port: port, callee: callee, target: port.port)
         }
-        guard isDoor else { return nil }
+        guard isPortRelay else { return nil }
         return command.dropFirst(PortTarget.command.count).lazy.compactMap { PortTarget($0) }.first {
             $0.port == port
         }
     }
 
-    package var isDoor: Bool { workload.isOfMesh && command.starts(with: PortTarget.command) }
+    package var isPortRelay: Bool { workload.isOfMesh && command.starts(with: PortTarget.command) }
 
-    /// A door's config as a launch without a program; any other config as it is.
+    /// A port relay's config as a launch without a program; any other config as it is.
     package var withoutRelay: WorkloadConfiguration {
-        guard isDoor else { return self }
+        guard isPortRelay else { return self }
         var direct = self
         direct.command = []
         direct.publish = publish.compactMap { publication in
             guard let way = way(of: publication) else { return nil }
             var line = publication
-            (line.callee, line.target) = (way.callee, way.target)
+            line.callee = way.callee
+            line.target = way.target
             return line
         }
         return direct
@@ -74,9 +75,9 @@ extension WorkloadName {
     package var isOfMesh: Bool { IdentityPattern.meshOwn.matches(self) }
 
     /// The workload that opens this one's published ports on hosts of earlier releases.
-    package var door: WorkloadName {
+    package var portRelay: WorkloadName {
         let text = "\(namespace)-\(name)"
-        if let door = try? WorkloadName(namespace: "mesh", name: text) { return door }
+        if let portRelay = try? WorkloadName(namespace: "mesh", name: text) { return portRelay }
         let hash = SHA256.hash(Array(text.utf8)).prefix(8)
         // Letters and digits alone.
         return try! WorkloadName(namespace: "mesh", name: "door-" + Array(hash).hex)

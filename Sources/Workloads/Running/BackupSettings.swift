@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 package struct BackupSettings: Hashable, Sendable {
-    /// A folder, `host:NAME`, or a repository as restic names it.
+    /// A directory, `host:NAME`, or a repository as restic names it.
     package var repository = ""
     /// Empty where mesh keeps the key.
     package var password = ""

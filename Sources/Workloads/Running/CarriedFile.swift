@@ -4,7 +4,7 @@
 import Primitives
 
 package struct CarriedFile: Hashable, Sendable {
-    /// The volume's, in its workload's namespace; with a path behind it where the volume is a folder.
+    /// The volume's, in its workload's namespace; with a path behind it where the volume is a directory.
     package var name: String
     package var mode: UInt32
     package var user: UInt32
@@ -12,7 +12,11 @@ package struct CarriedFile: Hashable, Sendable {
     package var content: [UInt8]
 
     package init(name: String, mode: UInt32, user: UInt32, group: UInt32, content: [UInt8]) {
-        (self.name, self.mode, self.user, self.group, self.content) = (name, mode, user, group, content)
+        self.name = name
+        self.mode = mode
+        self.user = user
+        self.group = group
+        self.content = content
     }
 
     var item: CBOR {
@@ -24,7 +28,7 @@ package struct CarriedFile: Hashable, Sendable {
         try self.init(
             name: fields.text(0), mode: fields.integer(2), user: fields.integer(3), group: fields.integer(4),
             content: fields.bytes(1))
-        // It becomes a path below its namespace's folder.
+        // It becomes a path below its namespace's directory.
         let parts = name.split(separator: "/", omittingEmptySubsequences: false)
         guard (1...512).contains(name.utf8.count), !name.utf8.contains(0),
             parts.allSatisfy({ (1...255).contains($0.utf8.count) && $0 != "." && $0 != ".." })

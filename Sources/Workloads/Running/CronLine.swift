@@ -107,7 +107,7 @@ private struct CronField: Sendable {
         for item in text.split(separator: ",", omittingEmptySubsequences: false) {
             let parts = item.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
             guard parts.count <= 2 else { throw refusal(String(item)) }
-            var span = try self.span(parts[0])
+            var duration = try self.duration(parts[0])
             var step = 1
             if parts.count == 2 {
                 guard let number = Int(parts[1]), number > 0 else { throw refusal(String(item)) }
@@ -117,16 +117,16 @@ private struct CronField: Sendable {
                         fix: what == "minute" ? "write @every \(number)m" : "write a smaller step")
                 }
                 step = number
-                if span.count == 1 { span = span.lowerBound...range.upperBound }
+                if duration.count == 1 { duration = duration.lowerBound...range.upperBound }
             }
-            for value in stride(from: span.lowerBound, through: span.upperBound, by: step) {
+            for value in stride(from: duration.lowerBound, through: duration.upperBound, by: step) {
                 bits |= 1 << UInt64(value)
             }
         }
         return bits
     }
 
-    private func span(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
+    private func duration(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
         // Both are Sunday, and count once.
         if text == "*" || text == "?" {
             return range.lowerBound...min(range.upperBound, all == 0xFF ? 6 : 63)

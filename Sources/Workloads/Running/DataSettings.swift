@@ -51,7 +51,10 @@ package struct LeaseOrigin: Hashable, Sendable {
     /// In milliseconds since 1970.
     package let time: UInt64
 
-    package init(host: String, time: UInt64) { (self.host, self.time) = (host, time) }
+    package init(host: String, time: UInt64) {
+        self.host = host
+        self.time = time
+    }
 
     package var item: CBOR { .array([.text(host), .unsigned(time)]) }
 

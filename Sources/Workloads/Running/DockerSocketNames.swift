@@ -2,7 +2,7 @@
 
 extension Volume {
     /// `memory/docker.sock:/var/run/docker.sock`: mesh's read-only Docker API for the workload's namespace. Hosts of earlier
-    /// releases read that as an empty folder, and so never show an engine's socket in its place.
+    /// releases read that as an empty directory, and so never show an engine's socket in its place.
     package static func dockerSocket(at target: String) -> Volume {
         var volume = Volume(.memory(0), at: target)
         volume.sharing = dockerSocketName
@@ -19,8 +19,8 @@ extension WorkloadConfiguration {
 }
 
 package enum DockerName {
-    /// How a launcher starts the server; no verb of the command's own.
-    package static let serverVerb = "docker-api"
+    /// How a launcher starts the server; a hidden subcommand.
+    package static let serverSubcommand = "docker-api"
     /// The label with the service's name as its file has it.
     package static let serviceLabel = "com.docker.compose.service"
     /// Labels that carry `container_name` and `expose`, and aren't shown as labels.

@@ -12,18 +12,18 @@ package struct HealthCheck: Hashable, Sendable {
 
     package var test: Test
     /// Between the end of a check and the next one.
-    package var interval = MonotonicTime.Span.seconds(30)
+    package var interval = MonotonicTime.Duration.seconds(30)
     /// A check that takes longer has failed.
-    package var timeout = MonotonicTime.Span.seconds(30)
+    package var timeout = MonotonicTime.Duration.seconds(30)
     /// Failures in a row after which the program is unhealthy.
     package var retries: UInt32 = 3
     /// What it may take to begin, beside the time that so many retries take.
-    package var startPeriod = MonotonicTime.Span.seconds(0)
+    package var startPeriod = MonotonicTime.Duration.seconds(0)
     /// The longest pause between checks before the first that is well.
-    package var startInterval = MonotonicTime.Span.seconds(5)
+    package var startInterval = MonotonicTime.Duration.seconds(5)
     /// In whose files a command is run, where the workload has several programs; nil for the first's.
     package var program: String?
-    /// Whether an unhealthy program is started anew.
+    /// Whether an unhealthy program is started again.
     package var restarts = true
 
     package init(test: Test) { self.test = test }
@@ -138,7 +138,7 @@ extension ConfigurationGrammar {
     }
 
     /// `1m30s`, `500ms`, `1.5h`, as docker has them; a number alone counts seconds.
-    package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Span {
+    package static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration {
         let fix = "write 30s, 1m30s or 500ms, of a day at most"
         let units: [(String, Double)] = [
             ("ms", 1), ("us", 0.001), ("s", 1_000), ("m", 60_000), ("h", 3_600_000),
@@ -160,14 +160,15 @@ extension ConfigurationGrammar {
             rest = rest.dropFirst(unit.0.count)
             milliseconds += count * unit.1
         }
-        guard milliseconds.isFinite, milliseconds <= Double(Limits.healthSpanMaximum.milliseconds) else {
+        guard milliseconds.isFinite, milliseconds <= Double(Limits.healthDurationMaximum.milliseconds) else {
             throw ConfigurationError("\(text) is too long", fix: fix)
         }
         return .milliseconds(UInt64(milliseconds.rounded()))
     }
 
-    static func spelling(_ span: MonotonicTime.Span) -> String {
-        span.milliseconds % 1_000 == 0 ? "\(span.milliseconds / 1_000)s" : "\(span.milliseconds)ms"
+    static func spelling(_ duration: MonotonicTime.Duration) -> String {
+        duration.milliseconds % 1_000 == 0
+            ? "\(duration.milliseconds / 1_000)s" : "\(duration.milliseconds)ms"
     }
 }
 
@@ -226,9 +227,9 @@ extension HealthCheck {
             case .command(let words): .texts(words)
             case .probe(let probe): probe.item
             }
-        let spans = [interval, timeout, startPeriod, startInterval].map { CBOR.unsigned($0.milliseconds) }
+        let durations = [interval, timeout, startPeriod, startInterval].map { CBOR.unsigned($0.milliseconds) }
         let last = program.map { [CBOR.text($0)] } ?? []
-        return .array([tested, .unsigned(UInt64(retries)), .bool(restarts)] + spans + last)
+        return .array([tested, .unsigned(UInt64(retries)), .bool(restarts)] + durations + last)
     }
 
     package init(_ item: CBOR) throws(CBORError) {
@@ -237,10 +238,10 @@ extension HealthCheck {
         restarts = try fields.bool(2)
         test =
             try fields[0]?.asArray == nil ? .probe(ServiceProbe(fields.item(0))) : .command(fields.texts(0))
-        interval = try fields.duration(3, maximum: Limits.healthSpanMaximum)
-        timeout = try fields.duration(4, maximum: Limits.healthSpanMaximum)
-        startPeriod = try fields.duration(5, maximum: Limits.healthSpanMaximum)
-        startInterval = try fields.duration(6, maximum: Limits.healthSpanMaximum)
+        interval = try fields.duration(3, maximum: Limits.healthDurationMaximum)
+        timeout = try fields.duration(4, maximum: Limits.healthDurationMaximum)
+        startPeriod = try fields.duration(5, maximum: Limits.healthDurationMaximum)
+        startInterval = try fields.duration(6, maximum: Limits.healthDurationMaximum)
         program = fields[7]?.asText
         try fields.require(test != .command([]) && contradiction == nil)
     }
@@ -263,8 +264,8 @@ extension ServiceProbe {
 
 extension Limits {
     /// From a program's start to its first check; while it starts each pause is twice the one before.
-    package static let firstHealthPause = MonotonicTime.Span.milliseconds(100)
-    package static let healthIntervalMinimum = MonotonicTime.Span.milliseconds(10)
-    package static let healthSpanMaximum = MonotonicTime.Span.seconds(86_400)
+    package static let firstHealthPause = MonotonicTime.Duration.milliseconds(100)
+    package static let healthIntervalMinimum = MonotonicTime.Duration.milliseconds(10)
+    package static let healthDurationMaximum = MonotonicTime.Duration.seconds(86_400)
     package static let healthRetriesMaximum: UInt32 = 1_000
 }

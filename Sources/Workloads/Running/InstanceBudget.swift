@@ -53,9 +53,15 @@ extension InstanceBudget {
         }
         var own = budget ?? InstanceBudget(.number(0))
         switch (parts.count, parts[0].lowercased()) {
-        case (1, _): (own.amount, own.isMissing) = (try amount(parts[0]), false)
-        case (_, "least"): (own.amount, own.isMissing) = (try amount(parts[1]), false)
-        case (_, "missing"): (own.amount, own.isMissing) = (try amount(parts[1]), true)
+        case (1, _):
+            own.amount = try amount(parts[0])
+            own.isMissing = false
+        case (_, "least"):
+            own.amount = try amount(parts[1])
+            own.isMissing = false
+        case (_, "missing"):
+            own.amount = try amount(parts[1])
+            own.isMissing = true
         case (_, "group"):
             guard (1...253).contains(parts[1].utf8.count) else {
                 throw ConfigurationError(

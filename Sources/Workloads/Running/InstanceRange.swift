@@ -16,9 +16,9 @@ package struct InstanceRange: Hashable, Sendable {
     package var processor: Amount?
     package var memory: Amount?
     /// For how long more have to be needed before there are more; nil for never.
-    package var upAfter: MonotonicTime.Span? = .seconds(0)
+    package var upAfter: MonotonicTime.Duration? = .seconds(0)
     /// For how long fewer have to be enough before there are fewer; nil for never.
-    package var downAfter: MonotonicTime.Span? = Limits.scaleDownSpan
+    package var downAfter: MonotonicTime.Duration? = Limits.scaleDownDuration
 
     package init() {}
 
@@ -26,7 +26,7 @@ package struct InstanceRange: Hashable, Sendable {
 }
 
 extension Limits {
-    package static let scaleDownSpan = MonotonicTime.Span.seconds(300)
+    package static let scaleDownDuration = MonotonicTime.Duration.seconds(300)
     /// Hundredths: a program may well use more than it reserves.
     package static let rangeShareMaximum: UInt64 = 10_000
 }
@@ -47,8 +47,8 @@ extension InstanceRange {
                 return Double(isMilli ? String($0.dropLast()) : $0).map { isMilli ? $0 : $0 * 1_000 }
             }
         case "memory": memory = try InstanceRange.amount(text, ConfigurationGrammar.bytes)
-        case "up": upAfter = try InstanceRange.span(text)
-        case "down": downAfter = try InstanceRange.span(text)
+        case "up": upAfter = try InstanceRange.duration(text)
+        case "down": downAfter = try InstanceRange.duration(text)
         default: throw ConfigurationError("instances has no \(name)", fix: InstanceRange.fix)
         }
     }
@@ -78,13 +78,13 @@ extension InstanceRange {
         return .each(UInt64(number.rounded()))
     }
 
-    private static func span(_ text: String) throws(ConfigurationError) -> MonotonicTime.Span? {
+    private static func duration(_ text: String) throws(ConfigurationError) -> MonotonicTime.Duration? {
         if text.lowercased() == "never" { return nil }
-        let span = try ConfigurationGrammar.duration(text)
-        guard span <= Limits.scaleSpanMaximum else {
+        let duration = try ConfigurationGrammar.duration(text)
+        guard duration <= Limits.scaleDurationMaximum else {
             throw ConfigurationError("\(text) is too long to wait", fix: "write 1h at most, or never")
         }
-        return span
+        return duration
     }
 
     /// As a config file has it.
@@ -95,8 +95,8 @@ extension InstanceRange {
             case .each(let number): .text("\(number)\(unit)")
             }
         }
-        func text(_ span: MonotonicTime.Span?) -> ConfigurationValue {
-            .text(span.map(ConfigurationGrammar.spelling) ?? "never")
+        func text(_ duration: MonotonicTime.Duration?) -> ConfigurationValue {
+            .text(duration.map(ConfigurationGrammar.spelling) ?? "never")
         }
         var fields: [(name: String, value: ConfigurationValue)] = [
             ("least", .text("\(least)")), ("most", .text("\(most)")),
@@ -104,16 +104,16 @@ extension InstanceRange {
         if let processor { fields.append(("processor", text(processor, "m"))) }
         if let memory { fields.append(("memory", text(memory, ""))) }
         if upAfter != .seconds(0) { fields.append(("up", text(upAfter))) }
-        if downAfter != Limits.scaleDownSpan { fields.append(("down", text(downAfter))) }
+        if downAfter != Limits.scaleDownDuration { fields.append(("down", text(downAfter))) }
         return .fields(fields)
     }
 }
 
 extension Limits {
-    package static let scaleSpanMaximum = MonotonicTime.Span.seconds(3_600)
+    package static let scaleDurationMaximum = MonotonicTime.Duration.seconds(3_600)
 }
 
-extension PlaceSettings {
+extension PlacementSettings {
     /// What can't be so; nil where all can.
     package var contradiction: ConfigurationError? {
         guard let range else { return nil }
@@ -157,10 +157,12 @@ extension InstanceRange {
             case .each(let number)?: .array([.bool(false), .unsigned(number)])
             }
         }
-        func span(_ span: MonotonicTime.Span?) -> CBOR { span.map { .unsigned($0.milliseconds) } ?? .null }
+        func duration(_ duration: MonotonicTime.Duration?) -> CBOR {
+            duration.map { .unsigned($0.milliseconds) } ?? .null
+        }
         return .array([
-            .unsigned(least), .unsigned(most), amount(processor), amount(memory), span(upAfter),
-            span(downAfter),
+            .unsigned(least), .unsigned(most), amount(processor), amount(memory), duration(upAfter),
+            duration(downAfter),
         ])
     }
 
@@ -171,9 +173,9 @@ extension InstanceRange {
             let number = try parts.unsigned(1, in: 1...1 << 60)
             return try parts.bool(0) ? .share(number) : .each(number)
         }
-        func delay(_ key: UInt64) throws(CBORError) -> MonotonicTime.Span? {
+        func delay(_ key: UInt64) throws(CBORError) -> MonotonicTime.Duration? {
             if fields[key] == .null { return nil }
-            return try fields.duration(key, "timeout of instances", maximum: Limits.scaleSpanMaximum)
+            return try fields.duration(key, "timeout of instances", maximum: Limits.scaleDurationMaximum)
         }
         least = try fields.unsigned(0, in: 1...Limits.instancesMaximum)
         most = try fields.unsigned(1, in: least...Limits.instancesMaximum)

@@ -10,7 +10,7 @@ package enum LeaseFile {
     package static let never = MonotonicTime(nanoseconds: 1 << 62)
     package static let bytes = 16
     /// Between two readings by the launcher.
-    package static let readingSpan = MonotonicTime.Span.milliseconds(250)
+    package static let readingDuration = MonotonicTime.Duration.milliseconds(250)
 
     /// The time since boot, twice: the file is rewritten in place, and a reader has to notice half a write.
     package static func content(_ deadline: MonotonicTime) -> [UInt8] {
@@ -26,9 +26,9 @@ package enum LeaseFile {
 
 extension MeshPaths {
     /// A file for each lease, with this host's votes.
-    package var leasesFolder: String { state + "/leases" }
+    package var leasesDirectory: String { state + "/leases" }
 
     package func leaseFile(of slot: Slot) -> String {
-        "\(runnerFolder)/lease.\(slot.workload.namespace).\(slot.workload.name).\(slot.number)"
+        "\(runnerDirectory)/lease.\(slot.workload.namespace).\(slot.workload.name).\(slot.number)"
     }
 }

@@ -14,7 +14,9 @@ package struct NetworkMembership: Hashable, Sendable {
     package var accepts = true
 
     package init(network: String, isNamed: Bool, aliases: [String]) {
-        (self.network, self.isNamed, self.aliases) = (network, isNamed, aliases)
+        self.network = network
+        self.isNamed = isNamed
+        self.aliases = aliases
     }
 
     /// Two made-up names that are equal by chance join nothing.

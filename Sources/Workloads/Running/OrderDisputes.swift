@@ -22,7 +22,8 @@ package struct OrderTrust: Hashable, Sendable {
     package let revoked: Set<[UInt8]>
 
     package init(bundle: TrustBundle, revoked: Set<[UInt8]>) {
-        (self.bundle, self.revoked) = (bundle, revoked)
+        self.bundle = bundle
+        self.revoked = revoked
     }
 
     package func read(_ bytes: [UInt8]) throws(PlacementOrderError) -> PlacementOrder {
@@ -57,7 +58,7 @@ package struct OrderDisputes: Sendable {
     /// Any host can write into the store.
     private static let refusedBytesMaximum = 16 << 20
     /// Between two answers to an orphan: a host that hasn't heard of the removal writes it again each time.
-    package static let answerSpan = MonotonicTime.Span.seconds(5)
+    package static let answerTimeout = MonotonicTime.Duration.seconds(5)
 
     package init() {}
 
@@ -78,7 +79,8 @@ package struct OrderDisputes: Sendable {
         guard let known = held[order.key], !trust.hasEnded(keyOf: known.bytes) else {
             return .follow(key: order.key, order, bytes)
         }
-        let (old, new) = (known.order.issuedAt, order.issuedAt)
+        let old = known.order.issuedAt
+        let new = order.issuedAt
         // Of two of one millisecond all hosts choose the same.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
         // The same order, in another seal or without one.
@@ -114,7 +116,8 @@ package struct OrderDisputes: Sendable {
             guard let found = refused[key], trust.hasEnded(keyOf: found), let own = held[key]?.bytes,
                 orphans[key] == nil
             else { continue }
-            (refused[key], answersAt[key]) = (nil, now + OrderDisputes.answerSpan)
+            refused[key] = nil
+            answersAt[key] = now + OrderDisputes.answerTimeout
             steps.append(.write(key: key, own))
         }
         return steps
@@ -122,6 +125,6 @@ package struct OrderDisputes: Sendable {
 
     /// Keys of the orphans that no other order has replaced in time.
     package func lastingOrphans(at now: MonotonicTime) -> Set<String> {
-        Set(orphans.filter { now - $0.value >= OrderDisputes.answerSpan }.keys)
+        Set(orphans.filter { now - $0.value >= OrderDisputes.answerTimeout }.keys)
     }
 }

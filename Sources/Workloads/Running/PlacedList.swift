@@ -9,15 +9,15 @@ package struct PlacedList: Hashable, Sendable {
         /// The file that it was applied from, on the host where that was.
         package var source = ""
         /// Its only host; empty where any may have it.
-        package var home: String { place.home }
+        package var home: String { placement.home }
         package var version: UInt64 = 0
         /// With no instances while it is stopped.
-        package var place = PlaceSettings()
+        package var placement = PlacementSettings()
         package var needs: [Need] = []
         /// Named volumes that it has, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
         /// Whether anything of it is to run.
-        package var isWanted: Bool { place.count != .number(0) }
+        package var isWanted: Bool { placement.count != .number(0) }
 
         package init(_ workload: WorkloadName) { self.workload = workload }
     }
@@ -53,7 +53,7 @@ extension PlacedList.Work {
     fileprivate var item: CBOR {
         .array([
             .text(workload.namespace), .text(workload.name), .text(source), .unsigned(version),
-            .texts(volumes), place.item, .array(needs.map(\.item)),
+            .texts(volumes), placement.item, .array(needs.map(\.item)),
         ])
     }
 
@@ -63,7 +63,7 @@ extension PlacedList.Work {
         source = try fields.text(2)
         version = try fields.unsigned(3)
         volumes = try fields.texts(4)
-        place = try PlaceSettings(fields.item(5))
+        placement = try PlacementSettings(fields.item(5))
         needs = try fields.array(6).map(Need.init)
     }
 }

@@ -13,7 +13,7 @@ import Primitives
 
 package struct PlacementOrder: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
-        /// - turn: another number starts its programs anew.
+        /// - turn: another number starts its programs again.
         indirect case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
         /// `open`, `cordoned` or `drained`, and labels that `hosts:` can name.
@@ -46,7 +46,9 @@ package struct PlacementOrder: Hashable, Sendable {
     }
 
     package init(domain: TrustDomainID?, issuedAt: WallTime, subject: Subject) {
-        (self.domain, self.issuedAt, self.subject) = (domain, issuedAt, subject)
+        self.domain = domain
+        self.issuedAt = issuedAt
+        self.subject = subject
     }
 
     /// Under which it lies in the state.
@@ -89,10 +91,12 @@ package struct PlacementOrder: Hashable, Sendable {
     /// Whether it says something else than another one, apart from stops, restarts and moves of its home.
     package func changesSpec(of other: PlacementOrder) -> Bool {
         guard let new = spec, let old = other.spec else { return subject != other.subject }
-        var place = new.place
-        (place.home, place.data.epoch) = (old.place.home, old.place.data.epoch)
-        place.data.leaseOrigin = old.place.data.leaseOrigin
-        return new.version(turn: 0) != old.version(turn: 0) || place != old.place || new.needs != old.needs
+        var placement = new.placement
+        placement.home = old.placement.home
+        placement.data.epoch = old.placement.data.epoch
+        placement.data.leaseOrigin = old.placement.data.leaseOrigin
+        return new.version(turn: 0) != old.version(turn: 0) || placement != old.placement
+            || new.needs != old.needs
             || new.published != old.published
     }
 }
@@ -130,7 +134,7 @@ extension PlacementOrder {
     }
 
     /// The same order by another key, and no later than that key needs: a change that is on its way still replaces it.
-    package func signedAnew(by key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
+    package func signedAgain(by key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
         -> [UInt8]
     {
         var order = self
@@ -283,5 +287,5 @@ package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConver
 
 extension Limits {
     /// For so long after an order its version may prove itself, and its fallback may come into force.
-    package static let trialSpan = MonotonicTime.Span.seconds(600)
+    package static let trialDuration = MonotonicTime.Duration.seconds(600)
 }

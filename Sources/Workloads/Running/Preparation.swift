@@ -18,8 +18,8 @@ package struct Preparation: Hashable, Sendable {
         }
     }
 
-    /// A folder that is made where it isn't there, and given to the program's user.
-    package struct Folder: Hashable, Sendable {
+    /// A directory that is made where it isn't there, and given to the program's user.
+    package struct Directory: Hashable, Sendable {
         package var path: String
         package var mode: UInt32
 
@@ -42,9 +42,9 @@ package struct Preparation: Hashable, Sendable {
         }
     }
 
-    /// Whose folders and steps these are; empty for the runner's own user.
+    /// Whose directories and steps these are; empty for the runner's own user.
     package var user = ""
-    package var folders: [Folder] = []
+    package var directories: [Directory] = []
     package var steps: [Step] = []
     /// Run once the program has begun.
     package var laterSteps: [Step] = []
@@ -59,7 +59,7 @@ extension Preparation {
     var item: CBOR {
         var fields = CBORFields()
         fields[0] = .text(user)
-        fields[1] = .array(folders.map { .array([.text($0.path), .unsigned(UInt64($0.mode))]) })
+        fields[1] = .array(directories.map { .array([.text($0.path), .unsigned(UInt64($0.mode))]) })
         fields[2] = .array(steps.map(\.item))
         fields[3] = .array(
             limits.map { .array([.unsigned(UInt64($0.resource)), .unsigned($0.soft), .unsigned($0.hard)]) })
@@ -74,7 +74,7 @@ extension Preparation {
         user = try fields.text(0, "user")
         for item in try fields.array(1, "folders") {
             let row = try CBORFields(array: item, of: "folder", count: 2)
-            folders.append(try Folder(path: row.text(0), mode: row.integer(1)))
+            directories.append(try Directory(path: row.text(0), mode: row.integer(1)))
         }
         steps = try fields.array(2, "steps").map(Step.init)
         laterSteps = try fields.optionalArray(6, "later steps").map(Step.init)

@@ -4,13 +4,15 @@ import Primitives
 
 package struct ProgramChecks: Hashable, Sendable {
     package var program: String
-    /// Where it fails, that program alone is started anew.
+    /// Where it fails, that program alone is started again.
     package var health: HealthCheck?
     /// Callers find the workload while those of all its programs are well.
     package var readiness: HealthCheck?
 
     package init(program: String, health: HealthCheck?, readiness: HealthCheck?) {
-        (self.program, self.health, self.readiness) = (program, health, readiness)
+        self.program = program
+        self.health = health
+        self.readiness = readiness
     }
 
     /// As its config has it; nil where nothing is asked of it.

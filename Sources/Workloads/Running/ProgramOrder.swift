@@ -15,7 +15,7 @@ package struct ProgramOrder: Hashable, Sendable {
     /// `NAME=value`: stand before the workload's own.
     package var environment: [[UInt8]] = []
     /// Where it begins; nil for where the workload did.
-    package var folder: [UInt8]?
+    package var directory: [UInt8]?
     /// Whether its standard input is a terminal that becomes its own.
     package var hasTerminal = false
     /// What is asked in place of a program; the words are only what the process is called then.
@@ -48,9 +48,9 @@ package enum ProgramReport: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// In an instance's folder: where its workload takes orders for programs.
+    /// In an instance's directory: where its workload takes orders for programs.
     package static let ordersSocketName = "exec.sock"
-    /// How the programs of a workload that has several are: `ProgramStanding`s.
+    /// How the programs of a workload that has several are: `ProgramStatus`s.
     package static let programsName = "programs"
 }
 
@@ -60,7 +60,7 @@ extension ProgramOrder {
     private enum Key {
         static let words: UInt64 = 2
         static let environment: UInt64 = 3
-        static let folder: UInt64 = 4
+        static let directory: UInt64 = 4
         static let hasTerminal: UInt64 = 5
         static let probe: UInt64 = 6
         static let program: UInt64 = 7
@@ -72,7 +72,7 @@ extension ProgramOrder {
         var fields = VersionedFields()
         fields.known[Key.words] = .byteStrings(words)
         if !environment.isEmpty { fields.known[Key.environment] = .byteStrings(environment) }
-        fields.known[Key.folder] = folder.map { .bytes($0) }
+        fields.known[Key.directory] = directory.map { .bytes($0) }
         if hasTerminal { fields.known[Key.hasTerminal] = .bool(true) }
         fields.known[Key.probe] = probe.map(\.item)
         fields.known[Key.program] = program.map { .text($0) }
@@ -90,7 +90,7 @@ extension ProgramOrder {
             if fields.has(Key.environment) {
                 environment = try fields.byteStrings(Key.environment, "environment")
             }
-            if fields.has(Key.folder) { folder = try fields.bytes(Key.folder, "folder") }
+            if fields.has(Key.directory) { directory = try fields.bytes(Key.directory, "folder") }
             if fields.has(Key.hasTerminal) { hasTerminal = try fields.bool(Key.hasTerminal, "terminal") }
             if let item = fields[Key.probe] { probe = try ServiceProbe(item) }
             if fields.has(Key.program) { program = try fields.text(Key.program, "program") }
@@ -100,7 +100,7 @@ extension ProgramOrder {
             }
             guard words.first?.isEmpty == false else { throw .unexpected(field: "words") }
             // A zero would end a string before its end.
-            for text in words + environment + [folder ?? []] where text.contains(0) {
+            for text in words + environment + [directory ?? []] where text.contains(0) {
                 throw .unexpected(field: "text")
             }
         } catch { throw .malformed(error) }

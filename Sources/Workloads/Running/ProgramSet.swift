@@ -3,18 +3,18 @@
 //
 // Theory of operation
 //
-//   idle ── due ──► running ── ended ──► idle, with a pause that doubles, or for good
+//   idle ── due ──► running ── ended ──► idle, with a pause that doubles, or permanently
 //
 //   One that needs others first is started once they have begun, or have ended with exit code 0.
 //
-//   Once those have ended for good that `ends` names, all others are asked to end, and after their patience the workload
+//   Once those have ended permanently that `ends` names, all others are asked to end, and after their timeout the workload
 //   ends with what is left. Whoever asks the workload itself to end asks each of them, and none is started again.
 
 import Identity
 import Primitives
 
 /// How one of them is, for people who look.
-package struct ProgramStanding: Hashable, Sendable {
+package struct ProgramStatus: Hashable, Sendable {
     package var name: String
     package var isRunning: Bool
     /// It has ended, and is started again after a pause.
@@ -34,7 +34,7 @@ package struct ProgramSet: Sendable {
     }
 
     package enum Phase: Hashable, Sendable {
-        /// `due`: nil where it has ended for good.
+        /// `due`: nil where it has ended permanently.
         case idle(due: MonotonicTime?)
         case running(since: MonotonicTime)
     }
@@ -101,7 +101,7 @@ package struct ProgramSet: Sendable {
         if decided == nil, let status = decision {
             decided = status
             end()
-            killAt = now + Limits.programsEndingSpan
+            killAt = now + Limits.programsEndingDuration
             if entries.contains(where: \.isRunning) { orders.append(.signal(ProgramSet.terminate)) }
         }
         if let decided, killAt.map({ $0 <= now }) == true || !entries.contains(where: \.isRunning) {
@@ -128,7 +128,7 @@ package struct ProgramSet: Sendable {
         }
     }
 
-    /// What needs one that has failed for good never begins, and is over with it.
+    /// What needs one that has failed permanently never begins, and is over with it.
     private mutating func endHopeless() {
         for _ in entries {
             for index in entries.indices where entries[index].starts == 0 && !entries[index].isOver {
@@ -166,11 +166,11 @@ package struct ProgramSet: Sendable {
     }
 
     /// - Parameter wall: the time of day at `now`, in milliseconds since 1970.
-    package func standings(at now: MonotonicTime, wall: UInt64) -> [ProgramStanding] {
+    package func standings(at now: MonotonicTime, wall: UInt64) -> [ProgramStatus] {
         entries.map { entry in
             var since: UInt64 = 0
             if case .running(let begin) = entry.phase { since = wall - min(wall, (now - begin).milliseconds) }
-            return ProgramStanding(
+            return ProgramStatus(
                 name: entry.program.name, isRunning: entry.isRunning,
                 startsAgain: !entry.isRunning && !entry.isOver, since: since,
                 restarts: entry.starts > 0 ? entry.starts - 1 : 0, lastEnd: entry.lastEnd)
@@ -194,7 +194,7 @@ extension WorkloadSpec.Restart {
     }
 
     /// Before the next start, after so many ends in a row that nobody asked for.
-    package static func pause(after failures: UInt64) -> MonotonicTime.Span {
+    package static func pause(after failures: UInt64) -> MonotonicTime.Duration {
         min(Limits.restartPause * (1 << min(max(failures, 1) - 1, 20)), Limits.restartPauseMaximum)
     }
 }
@@ -202,13 +202,13 @@ extension WorkloadSpec.Restart {
 extension Limits {
     package static let workloadProgramsMaximum = 32
     /// What the others have to end in, once the workload does.
-    package static let programsEndingSpan = MonotonicTime.Span.seconds(10)
+    package static let programsEndingDuration = MonotonicTime.Duration.seconds(10)
 }
 
 // MARK: - Encoding
 
-extension ProgramStanding {
-    package static func encoded(_ standings: [ProgramStanding]) -> [UInt8] {
+extension ProgramStatus {
+    package static func encoded(_ standings: [ProgramStatus]) -> [UInt8] {
         CBOR.array(
             standings.map {
                 .array([
@@ -221,10 +221,10 @@ extension ProgramStanding {
     }
 
     /// Nil for what isn't a list of them.
-    package static func read(_ bytes: [UInt8]) -> [ProgramStanding]? {
+    package static func read(_ bytes: [UInt8]) -> [ProgramStatus]? {
         try? CBOR(canonical: bytes).asArray?.map { item in
             let fields = try CBORFields(array: item, count: 6)
-            return try ProgramStanding(
+            return try ProgramStatus(
                 name: fields.text(0), isRunning: fields.bool(1), startsAgain: fields.bool(5),
                 since: fields.unsigned(2), restarts: fields.unsigned(3),
                 lastEnd: fields[4]?.asUnsigned.map { Int32(truncatingIfNeeded: $0) })

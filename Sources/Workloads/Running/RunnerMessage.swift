@@ -5,10 +5,10 @@ import Identity
 import Primitives
 
 package enum RunnerRequest: Hashable, Sendable {
-    /// What is kept here, and how it is.
+    /// What is stored here, and how it is.
     case list
     /// An order for this host alone, for one of mesh's own workloads. `restarts`: a program that runs by an earlier spec is
-    /// started anew; without it, it goes on.
+    /// started again; without it, it goes on.
     case keep([UInt8], restarts: Bool)
     /// End it, and forget it.
     case forget(WorkloadName)
@@ -24,7 +24,7 @@ package enum RunnerRequest: Hashable, Sendable {
     case formerOrder(WorkloadName)
     /// The next order of all that hold, or that held before, behind this key: answered by `tell`, or `done` at the end.
     case orderAfter(String)
-    /// The signed order that held before the one that holds about its workload, signed anew.
+    /// The signed order that held before the one that holds about its workload, signed again.
     case placeFormer([UInt8])
     /// What each host of the domain has; answered by `hosts`.
     case hosts
@@ -64,7 +64,8 @@ package struct PlacedHost: Hashable, Sendable {
     package var isAlive: Bool
 
     package init(hostStatus: [UInt8], isAlive: Bool) {
-        (self.hostStatus, self.isAlive) = (hostStatus, isAlive)
+        self.hostStatus = hostStatus
+        self.isAlive = isAlive
     }
 }
 
@@ -87,7 +88,7 @@ package struct ManagedWorkload: Hashable, Sendable {
     /// Its mesh-launch; 0 where none runs.
     package var process: Int32
     /// How long it is in this state; of one that waits, until the next start.
-    package var span: MonotonicTime.Span
+    package var duration: MonotonicTime.Duration
     /// Starts after the first one.
     package var restarts: UInt64
     /// How its last run ended; empty where none has.
@@ -127,14 +128,15 @@ package struct ManagedWorkload: Hashable, Sendable {
     }
 
     package init(
-        workload: WorkloadName, source: String, state: State, process: Int32, span: MonotonicTime.Span,
+        workload: WorkloadName, source: String, state: State, process: Int32,
+        duration: MonotonicTime.Duration,
         restarts: UInt64, lastEnd: String
     ) {
         self.workload = workload
         self.source = source
         self.state = state
         self.process = process
-        self.span = span
+        self.duration = duration
         self.restarts = restarts
         self.lastEnd = lastEnd
     }
@@ -247,7 +249,7 @@ extension ManagedWorkload {
         fields[2] = .text(source)
         fields[3] = .text(state.rawValue)
         fields[4] = .bitPattern(process)
-        fields[5] = .unsigned(span.nanoseconds)
+        fields[5] = .unsigned(duration.nanoseconds)
         fields[6] = .unsigned(restarts)
         fields[7] = .text(lastEnd)
         if number > 0 { fields[10] = .unsigned(UInt64(number)) }
@@ -264,7 +266,7 @@ extension ManagedWorkload {
         try self.init(
             workload: fields.workload(0), source: fields.text(2, "source"), state: fields.choice(3),
             process: fields.bitPattern(4, "process"),
-            span: MonotonicTime.Span(nanoseconds: fields.unsigned(5, "span")),
+            duration: MonotonicTime.Duration(nanoseconds: fields.unsigned(5, "span")),
             restarts: fields.unsigned(6, "restarts"), lastEnd: fields.text(7, "last end"))
         if let parts = try? CBORFields(array: fields[8], count: 2) {
             health = try? Health(state: parts.choice(0), reason: parts.text(1))

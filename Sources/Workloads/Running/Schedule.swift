@@ -10,7 +10,7 @@ import Primitives
 package struct Schedule: Hashable, Sendable {
     package enum Times: Hashable, Sendable {
         case line(CronLine)
-        case every(MonotonicTime.Span)
+        case every(MonotonicTime.Duration)
     }
 
     /// What becomes of a time that comes while the program still runs.
@@ -30,7 +30,7 @@ package struct Schedule: Hashable, Sendable {
     package var zone: String?
     package var overlap = Overlap.forbid
     /// How late a start may still be, after times that passed while nobody was there; nil for however late.
-    package var lateness: MonotonicTime.Span?
+    package var lateness: MonotonicTime.Duration?
 
     package init() {}
 
@@ -43,14 +43,14 @@ package struct Schedule: Hashable, Sendable {
     package func next(after time: WallTime, _ offset: ZoneOffset) -> WallTime? {
         switch times {
         case nil: return nil
-        case .every(let span)?: return time + span
+        case .every(let duration)?: return time + duration
         case .line(let line)?:
             return Schedule.next(line, after: time.seconds) { offset(zone, $0) }.map { WallTime(seconds: $0) }
         }
     }
 
     /// What a start may take in any case.
-    private static let moment = MonotonicTime.Span.seconds(30)
+    private static let moment = MonotonicTime.Duration.seconds(30)
 
     /// Whether a time has come since `last` that is still to be followed.
     package func isDue(since last: WallTime, at now: WallTime, _ offset: ZoneOffset) -> Bool {
@@ -95,7 +95,8 @@ extension Schedule {
         let found = [place - before, place - after].filter { $0 + offset($0) == place }
         if isHourly { return found }
         if let first = found.min() { return [first] }
-        var (low, high) = (place - after, place - before)
+        var low = place - after
+        var high = place - before
         while high - low > 1 {
             let middle = low + (high - low) / 2
             if offset(middle) == before { low = middle } else { high = middle }
@@ -141,17 +142,18 @@ extension Schedule {
 
     private mutating func take(_ text: String) throws(ConfigurationError) {
         if ["none", ""].contains(text.lowercased()) {
-            (self.text, times) = ("", nil)
+            self.text = ""
+            times = nil
             return
         }
         let every = "@every"
         if text.lowercased().hasPrefix(every) {
-            let span = try ConfigurationGrammar.duration(
+            let duration = try ConfigurationGrammar.duration(
                 String(text.dropFirst(every.count).drop { $0 == " " }))
-            guard span >= .seconds(1) else {
+            guard duration >= .seconds(1) else {
                 throw ConfigurationError("\(text) leaves no pause", fix: "write @every 1s, or more")
             }
-            times = .every(span)
+            times = .every(duration)
         } else {
             times = .line(try CronLine(parsing: text))
         }
@@ -203,7 +205,7 @@ extension Schedule {
         } catch { throw fields.refusal() }
         overlap = try fields.choice(2)
         if fields[3]?.asUnsigned != nil {
-            lateness = try fields.duration(3, maximum: Limits.healthSpanMaximum)
+            lateness = try fields.duration(3, maximum: Limits.healthDurationMaximum)
         }
     }
 }

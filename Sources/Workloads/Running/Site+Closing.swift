@@ -14,8 +14,12 @@ extension Site {
     /// The same names and path, open to nobody.
     package var closed: Site {
         var site = Site()
-        (site.names, site.path, site.isExact) = (names, path, isExact)
-        (site.from, site.authority, site.port) = ([Site.nobody], "none", 80)
+        site.names = names
+        site.path = path
+        site.isExact = isExact
+        site.from = [Site.nobody]
+        site.authority = "none"
+        site.port = 80
         return site
     }
 }

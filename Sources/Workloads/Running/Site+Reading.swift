@@ -52,7 +52,8 @@ extension Site {
         if rest.lowercased().hasPrefix("https://") {
             rest = rest.dropFirst(8)
         } else if rest.lowercased().hasPrefix("http://") {
-            (rest, authority) = (rest.dropFirst(7), "none")
+            rest = rest.dropFirst(7)
+            authority = "none"
         }
         let host = rest.prefix { $0 != "/" }
         var name = host.lowercased()

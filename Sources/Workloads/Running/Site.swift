@@ -126,7 +126,7 @@ extension Site {
         ])
     }
 
-    /// Nil for a site with a key of a later version: that key might keep strangers out.
+    /// Nil for a site with a key of a later version: that key might keep outside clients out.
     package init?(_ item: CBOR) {
         guard let parts = try? CBORFields(array: item), let members = parts[1]?.asMembers else { return nil }
         try? self.init(
@@ -140,7 +140,7 @@ extension Site {
 
 extension ConfigurationKey {
     static let site = ConfigurationKey.list(
-        "site", \.place.sites, form: .sites, .ofKeeping, example: "app.example.com",
+        "site", \.placement.sites, form: .sites, .ofKeeping, example: "app.example.com",
         """
         Names by which browsers reach the program on every host, by HTTPS with certificates that mesh obtains and renews: \
         `app.example.com`, `example.com/api`, or `{name: [example.com, www.example.com], port: 8080}`. \

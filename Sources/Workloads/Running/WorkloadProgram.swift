@@ -9,7 +9,10 @@ package struct WorkloadProgram: Hashable, Sendable {
         package var name: String
         package var isCompleted: Bool
 
-        package init(name: String, isCompleted: Bool) { (self.name, self.isCompleted) = (name, isCompleted) }
+        package init(name: String, isCompleted: Bool) {
+            self.name = name
+            self.isCompleted = isCompleted
+        }
     }
 
     package var name: String
@@ -18,7 +21,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     /// `NAME=value`, beside the workload's own.
     package var environment: [String] = []
     /// Seen from where the workload begins; nil for there.
-    package var folder: String?
+    package var directory: String?
     package var restart = WorkloadSpec.Restart.always
     /// What it has of an image of its own; without a name, it has the workload's files.
     package var image = ImageSettings()
@@ -27,7 +30,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var needs: [Need] = []
     /// It is there for the others, and ends with them.
     package var isHelper = false
-    /// Where it fails, this program alone is started anew.
+    /// Where it fails, this program alone is started again.
     package var health: HealthCheck?
     /// Until it is well, callers don't find the workload.
     package var readiness: HealthCheck?
@@ -46,9 +49,12 @@ extension WorkloadConfiguration {
         var own = self
         own.image = program.image
         own.image.environment = image.environment + program.environment
-        own.image.folder = program.folder ?? ""
+        own.image.directory = program.directory ?? ""
         own.image.hostName = image.hostName
-        (own.command, own.user, own.programs, own.ends) = (program.command, program.user, [], "all")
+        own.command = program.command
+        own.user = program.user
+        own.programs = []
+        own.ends = "all"
         return own
     }
 
@@ -67,7 +73,7 @@ extension WorkloadProgram {
     var item: CBOR {
         var parts: [CBOR] = [
             .text(name), .texts(command), .texts(environment),
-            folder.map { .text($0) } ?? .null, .text(restart.rawValue),
+            directory.map { .text($0) } ?? .null, .text(restart.rawValue),
         ]
         // What earlier versions don't know stands only where it says something.
         let isChecked = health != nil || readiness != nil
@@ -84,7 +90,7 @@ extension WorkloadProgram {
         let fields = try CBORFields(array: item, of: "programs")
         try self.init(name: fields.text(0), command: fields.texts(1))
         environment = try fields.texts(2)
-        folder = fields[3]?.asText
+        directory = fields[3]?.asText
         restart = try fields.choice(4)
         if fields.has(8) {
             image = try ImageSettings(fields.item(5))
@@ -128,12 +134,13 @@ extension WorkloadProgram {
         var fields: [(name: String, value: ConfigurationValue)] = []
         if !command.isEmpty { fields.append(("command", .list(command.map { .text($0) }))) }
         if !environment.isEmpty { fields.append(("environment", .list(environment.map { .text($0) }))) }
-        if let folder { fields.append(("folder", .text(folder))) }
+        if let directory { fields.append(("folder", .text(directory))) }
         fields.append(("restart", .text(restart.rawValue)))
         if hasImage, let place = try? WorkloadName(namespace: "default", name: "program") {
             let none = WorkloadConfiguration(workload: place)
             var own = none
-            (own.image, own.user) = (image, user)
+            own.image = image
+            own.user = user
             for name in WorkloadProgram.imageKeys {
                 guard let key = ConfigurationKey.named(name), key.differs(none, own) else { continue }
                 fields.append((name, key.value(own)))

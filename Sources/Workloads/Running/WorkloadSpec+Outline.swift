@@ -22,20 +22,30 @@ extension WorkloadSpec {
     /// Only the fields that are named here: a new one is sealed unless it is added.
     func outline(version: UInt64) -> WorkloadSpec {
         var open = WorkloadSpec(
-            workload: workload, configuration: WorkloadSpec.outlineText, source: source, folder: "/")
-        (open.needs, open.volumes, open.published, open.networks) = (needs, volumes, published, networks)
-        (open.schedule, open.restart, open.hasPrivateAddresses) = (schedule, restart, hasPrivateAddresses)
+            workload: workload, configuration: WorkloadSpec.outlineText, source: source, directory: "/")
+        open.needs = needs
+        open.volumes = volumes
+        open.published = published
+        open.networks = networks
+        open.schedule = schedule
+        open.restart = restart
+        open.hasPrivateAddresses = hasPrivateAddresses
         open.statedLaunchVersion = version
-        (open.place.count, open.place.range, open.place.budget) = (place.count, place.range, place.budget)
-        (open.place.reserve, open.place.conditions) = (place.reserve, place.conditions)
-        (open.place.endsFirst, open.place.isExclusive) = (place.endsFirst, place.isExclusive)
-        (open.place.home, open.place.update, open.place.data) = (place.home, place.update, place.data)
-        open.place.data.backup = nil
+        (open.placement.count, open.placement.range, open.placement.budget) = (
+            placement.count, placement.range, placement.budget
+        )
+        (open.placement.reserve, open.placement.conditions) = (placement.reserve, placement.conditions)
+        (open.placement.endsFirst, open.placement.isExclusive) = (placement.endsFirst, placement.isExclusive)
+        (open.placement.home, open.placement.update, open.placement.data) = (
+            placement.home, placement.update, placement.data
+        )
+        open.placement.data.backup = nil
         // The host that keeps the backups needn't be one that may run the workload.
-        if let backup = place.data.backup, backup.host != nil {
+        if let backup = placement.data.backup, backup.host != nil {
             var kept = BackupSettings()
-            (kept.repository, kept.keyID) = (backup.repository, backup.password.isEmpty ? backup.keyID : "")
-            open.place.data.backup = kept
+            kept.repository = backup.repository
+            kept.keyID = backup.password.isEmpty ? backup.keyID : ""
+            open.placement.data.backup = kept
         }
         return open
     }

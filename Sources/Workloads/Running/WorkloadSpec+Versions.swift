@@ -13,10 +13,17 @@ extension WorkloadSpec {
     package func version(turn: UInt64) -> UInt64 {
         if isOutline { return statedLaunchVersion ?? 0 }
         var spec = self
-        (spec.place, spec.needs, spec.surroundings, spec.source) = (PlaceSettings(), [], [], "")
+        spec.placement = PlacementSettings()
+        spec.needs = []
+        spec.inheritedEnvironment = []
+        spec.source = ""
         spec.hasPrivateAddresses = false
-        (spec.compiled, spec.statedLaunchVersion) = ([], nil)
-        (spec.published, spec.labels, spec.networks, spec.ignoredSettings) = ([], [], [], [])
+        spec.compiled = []
+        spec.statedLaunchVersion = nil
+        spec.published = []
+        spec.labels = []
+        spec.networks = []
+        spec.ignoredSettings = []
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

@@ -17,15 +17,15 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var configuration: [UInt8]
     /// The file that this was read from.
     package var source: String
-    /// The folder that the program begins in.
-    package var folder: String
+    /// The directory that the program begins in.
+    package var directory: String
     /// `NAME=value`: variables that the source sets.
     package var environment: [String] = []
     /// The same, from where it was applied: `PATH`, the language. A change of them alone restarts nothing.
-    package var surroundings: [String] = []
+    package var inheritedEnvironment: [String] = []
     package var restart = Restart.always
     /// How long the program may take to end once it is asked to.
-    package var patience = Limits.endingSpan
+    package var stopTimeout = Limits.endingDuration
     package var preparation = Preparation()
     /// Whether its output has a log though its config names none.
     package var keepsLog = false
@@ -41,12 +41,12 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// Of each of several programs that has its own.
     package var checks: [ProgramChecks] = []
     /// How many instances there are, and where.
-    package var place = PlaceSettings()
+    package var placement = PlacementSettings()
     /// Named volumes that it has, as `NAMESPACE/NAME`.
     package var volumes: [String] = []
     /// Programs of the host's that it runs, as it names them.
     package var programs: [String] = []
-    /// Files, folders and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
+    /// Files, directories and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
     package var paths: [String] = []
     /// Volumes that are one small file, and come along.
     package var files: [CarriedFile] = []
@@ -63,11 +63,11 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// Settings of its file that have no effect, for `mesh check`. They are no part of its version either.
     package var ignoredSettings: [ConfigurationError] = []
 
-    package init(workload: WorkloadName, configuration: [UInt8], source: String, folder: String) {
+    package init(workload: WorkloadName, configuration: [UInt8], source: String, directory: String) {
         self.workload = workload
         self.configuration = configuration
         self.source = source
-        self.folder = folder
+        self.directory = directory
     }
 }
 
@@ -77,18 +77,18 @@ extension WorkloadSpec {
         static let name: UInt64 = 3
         static let configuration: UInt64 = 4
         static let source: UInt64 = 5
-        static let folder: UInt64 = 6
+        static let directory: UInt64 = 6
         static let environment: UInt64 = 7
-        static let surroundings: UInt64 = 8
+        static let inheritedEnvironment: UInt64 = 8
         static let restart: UInt64 = 9
-        static let patience: UInt64 = 10
+        static let stopTimeout: UInt64 = 10
         static let preparation: UInt64 = 11
         static let keepsLog: UInt64 = 12
         /// Even ones from 64 on are passed over by runners that don't know them.
         static let health: UInt64 = 64
         static let needs: UInt64 = 66
         static let networks: UInt64 = 238
-        static let place: UInt64 = 68
+        static let placement: UInt64 = 68
         static let volumes: UInt64 = 70
         static let programs: UInt64 = 72
         static let paths: UInt64 = 74
@@ -110,18 +110,18 @@ extension WorkloadSpec {
         fields.known[Key.name] = .text(workload.name)
         fields.known[Key.configuration] = .bytes(configuration)
         fields.known[Key.source] = .text(source)
-        fields.known[Key.folder] = .text(folder)
+        fields.known[Key.directory] = .text(directory)
         fields.known[Key.environment] = .texts(environment)
-        fields.known[Key.surroundings] = .texts(surroundings)
+        fields.known[Key.inheritedEnvironment] = .texts(inheritedEnvironment)
         fields.known[Key.restart] = .text(restart.rawValue)
-        fields.known[Key.patience] = .unsigned(patience.milliseconds)
+        fields.known[Key.stopTimeout] = .unsigned(stopTimeout.milliseconds)
         if preparation != Preparation() { fields.known[Key.preparation] = preparation.item }
         if keepsLog { fields.known[Key.keepsLog] = .bool(true) }
         if hasPrivateAddresses { fields.known[Key.hasPrivateAddresses] = .bool(true) }
         fields.known[Key.health] = health.map(\.item)
         if !needs.isEmpty { fields.known[Key.needs] = .array(needs.map(\.item)) }
         if !networks.isEmpty { fields.known[Key.networks] = .array(networks.map(\.item)) }
-        if place != PlaceSettings() { fields.known[Key.place] = place.item }
+        if placement != PlacementSettings() { fields.known[Key.placement] = placement.item }
         if !volumes.isEmpty { fields.known[Key.volumes] = .texts(volumes) }
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
@@ -144,7 +144,7 @@ extension WorkloadSpec {
         let fields = try VersionedFields(
             canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
             later: [
-                Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
+                Key.health, Key.needs, Key.placement, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings,
             ]
@@ -157,19 +157,20 @@ extension WorkloadSpec {
             }
             self.init(
                 workload: workload, configuration: try fields.bytes(Key.configuration, "configuration"),
-                source: try fields.text(Key.source, "source"), folder: try fields.text(Key.folder, "folder"))
+                source: try fields.text(Key.source, "source"),
+                directory: try fields.text(Key.directory, "folder"))
             environment = try fields.texts(Key.environment, "environment")
-            surroundings = try fields.texts(Key.surroundings, "surroundings")
+            inheritedEnvironment = try fields.texts(Key.inheritedEnvironment, "surroundings")
             restart = try fields.choice(Key.restart, "restart")
-            let patience = try fields.integer(Key.patience, "patience", as: UInt32.self)
-            self.patience = .milliseconds(UInt64(patience))
+            let timeout = try fields.integer(Key.stopTimeout, "patience", as: UInt32.self)
+            self.stopTimeout = .milliseconds(UInt64(timeout))
             if let item = fields[Key.preparation] { preparation = try Preparation(item) }
             keepsLog = fields.isTrue(Key.keepsLog)
             hasPrivateAddresses = fields.isTrue(Key.hasPrivateAddresses)
             if let item = fields[Key.health] { health = try HealthCheck(item) }
             needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
             networks = try fields.optionalArray(Key.networks, "networks").map(NetworkMembership.init)
-            if let item = fields[Key.place] { place = try PlaceSettings(item) }
+            if let item = fields[Key.placement] { placement = try PlacementSettings(item) }
             if let item = fields[Key.schedule] { schedule = try Schedule(item) }
             if let item = fields[Key.readiness] { readiness = try Readiness(item) }
             checks = try fields.optionalArray(Key.checks, "checks").map(ProgramChecks.init)

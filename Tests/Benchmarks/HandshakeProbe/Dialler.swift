@@ -41,9 +41,9 @@ final class Dialler {
     private static func shakeHands(_ target: DialTarget, _ credential: Credential) -> String? {
         let connection = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         defer { close(connection) }
-        var patience = timeval(tv_sec: 10, tv_usec: 0)
+        var timeout = timeval(tv_sec: 10, tv_usec: 0)
         for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-            setsockopt(connection, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
+            setsockopt(connection, SOL_SOCKET, option, &timeout, socklen_t(MemoryLayout<timeval>.size))
         }
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
@@ -60,7 +60,8 @@ final class Dialler {
                 dialling: target, credential: credential,
                 makeEphemeral: { X25519KeyPair(secret: .random()) }, at: .current())
             try send(session, connection)
-            var (received, chunk) = ([UInt8](), [UInt8](repeating: 0, count: 16_384))
+            var received = [UInt8]()
+            var chunk = [UInt8](repeating: 0, count: 16_384)
             while !session.isEstablished {
                 let size = recv(connection, &chunk, chunk.count, 0)
                 guard size > 0 else { return size == 0 ? "closed" : String(cString: strerror(errno)) }
@@ -138,7 +139,8 @@ private final class Finding {
             discoveryKey: issued.discoveryKey)
         let paths = MeshPaths.current()
         node = NodeClient(
-            path: paths.topicsSocket, instanceFolder: paths.instanceFolder(instance), launcherProcessID: 0,
+            path: paths.topicsSocket, instanceDirectory: paths.instanceDirectory(instance),
+            launcherProcessID: 0,
             eventLoop: loop
         ) { [self] event in
             switch event {

@@ -13,21 +13,23 @@ enum HybridCost {
             exit(1)
         }
         let domain = BenchDomain()
-        let (web, client) = (domain.credential("web"), domain.credential("client"))
-        let (source, target) = (CredentialSource(web), domain.target(web))
+        let web = domain.credential("web")
+        let client = domain.credential("client")
+        let source = CredentialSource(web)
+        let target = domain.target(web)
         let hybrid = HybridAgreement(
             library: { kem },
             makeSeed: { count in SecretBytes(count: count) { _ = getentropy($0.baseAddress, count) } })
         var gate = FirstFlightGate(source.firstFlightKeys)
         for _ in 0..<count {
-            let spans: [Int] = [false, true].map { isHybrid in
+            let durations: [Int] = [false, true].map { isHybrid in
                 let begin = microseconds()
                 let session = StateMachineFlood.honest(
                     &gate, source, target, client, isHybrid ? hybrid : .off)
                 precondition(session?.isHybrid == isHybrid, "a handshake failed")
                 return microseconds() - begin
             }
-            print(spans[0], spans[1])
+            print(durations[0], durations[1])
         }
         exit(0)
     }

@@ -6,7 +6,7 @@ import SystemIO
 import Transport
 
 /// The listener's state machines alone: slots, first flights, sessions. Everything runs on one thread and in
-/// real time, so that an honest handshake waits for the strangers before it, as at the acceptor.
+/// real time, so that an honest handshake waits for the unauthenticated peers before it, as at the acceptor.
 struct StateMachineFlood {
     let rate: Int
     let seconds: Int
@@ -15,13 +15,14 @@ struct StateMachineFlood {
 
     func run() -> Never {
         let domain = BenchDomain()
-        let (web, client) = (domain.credential("web"), domain.credential("client"))
+        let web = domain.credential("web")
+        let client = domain.credential("client")
         let source = CredentialSource(web)
         let target = domain.target(web)
         let flights = StateMachineFlood.bogus(1_000, target, client)
         var slots = HandshakeSlots<Int>()
         var gate = FirstFlightGate(source.firstFlightKeys)
-        var (waits, strangers): ([UInt64], Int) = ([], 0)
+        var (waits, outsiders): ([UInt64], Int) = ([], 0)
         _ = Self.honest(&gate, source, target, client)
         let before = StateMachineFlood.residentBytes()
         let begin = Now.current().monotonic
@@ -31,9 +32,9 @@ struct StateMachineFlood {
             let passed = (now.monotonic - begin).nanoseconds
             guard passed < end else { break }
             // Those that have arrived by now, before the honest one that is due.
-            while UInt64(strangers) * 1_000_000_000 < passed * UInt64(rate) {
-                stranger(strangers, flights[strangers % flights.count], &gate, &slots)
-                strangers += 1
+            while UInt64(outsiders) * 1_000_000_000 < passed * UInt64(rate) {
+                outsider(outsiders, flights[outsiders % flights.count], &gate, &slots)
+                outsiders += 1
             }
             let due = UInt64(waits.count) * StateMachineFlood.interval
             if due <= passed {
@@ -46,13 +47,13 @@ struct StateMachineFlood {
         let after = StateMachineFlood.residentBytes()
         waits.sort()
         print(
-            "bogus/s \(strangers / seconds), honest \(waits.count), p50 \(waits[waits.count / 2] / 1_000) us,"
+            "bogus/s \(outsiders / seconds), honest \(waits.count), p50 \(waits[waits.count / 2] / 1_000) us,"
                 + " p99 \(waits[waits.count * 99 / 100] / 1_000) us, memory +\(max(0, after - before) / 1024) KiB"
         )
         exit(0)
     }
 
-    private func stranger(
+    private func outsider(
         _ number: Int, _ flight: [UInt8], _ gate: inout FirstFlightGate, _ slots: inout HandshakeSlots<Int>
     ) {
         let now = Now.current().monotonic
@@ -140,7 +141,8 @@ struct BenchDomain {
 
     init() {
         let rootKey = SigningKeyPair(seed: .random())
-        let (begin, end) = (WallTime(seconds: now - 86_400), WallTime(seconds: now + 864_000))
+        let begin = WallTime(seconds: now - 86_400)
+        let end = WallTime(seconds: now + 864_000)
         let root = try! CertificateContents(
             kind: .root, trustDomain: "bench.test", subject: nil, signingKey: rootKey.publicKey,
             notBefore: begin, notAfter: end, serial: 1
@@ -162,7 +164,8 @@ struct BenchDomain {
     }
 
     func credential(_ workload: String) -> Credential {
-        let (staticKey, signingKey) = (X25519KeyPair(secret: .random()), SigningKeyPair(seed: .random()))
+        let staticKey = X25519KeyPair(secret: .random())
+        let signingKey = SigningKeyPair(seed: .random())
         var contents = CertificateContents(
             kind: .leaf, trustDomain: "bench.test", subject: .workload(name(workload)),
             signingKey: signingKey.publicKey, notBefore: WallTime(seconds: now - 300),

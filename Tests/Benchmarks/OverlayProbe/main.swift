@@ -1,4 +1,4 @@
-// OverlayProbe PICTURE NODES…: how news spreads among so many simulated nodes, as a table and an SVG; `-` for no picture.
+// OverlayProbe PICTURE NODES…: how updates spread among so many simulated nodes, as a table and an SVG; `-` for no picture.
 // OverlayProbe hosts COUNT SECONDS: what so many whole nodes say to each other while nothing happens.
 
 import Glibc
@@ -29,7 +29,7 @@ func cell(_ seconds: Double?) -> String { seconds.map { "\($0) s" } ?? "never" }
 func explore(_ count: Int) -> Row {
     let begin = machineTime()
     var world = OverlayWorld(OverlaySettings(nodes: count))
-    world.form(seconds: 8, news: 10)
+    world.form(seconds: 8, updates: 10)
     world.reset()
     let first = world.items.count
     world.tell(5, every: 1_000)

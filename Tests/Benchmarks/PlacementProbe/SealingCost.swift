@@ -11,7 +11,8 @@ enum SealingCost {
     /// round begins with new runners, which have agreed on no keys yet.
     static func run(rounds: Int, hosts: Int, workloads: Int) throws {
         func random() -> [UInt8] { (0..<32).map { _ in UInt8.random(in: 0...255) } }
-        let (root, signer) = (SigningKeyPair(seed: random()), SigningKeyPair(seed: random()))
+        let root = SigningKeyPair(seed: random())
+        let signer = SigningKeyPair(seed: random())
         let now = WallTime(seconds: Int64(time(nil)))
         let bundle = try IssuerDomain.localBundle(rootKey: root, at: now)
         let trust = OrderTrust(bundle: bundle, revoked: [])
@@ -32,7 +33,8 @@ enum SealingCost {
         let orders: [(key: String, bytes: [UInt8])] = try (0..<workloads).map { number in
             let name = try WorkloadName(namespace: "default", name: "w\(number)")
             let spec = WorkloadSpec(
-                workload: name, configuration: [UInt8](repeating: 32, count: 4_096), source: "", folder: "/")
+                workload: name, configuration: [UInt8](repeating: 32, count: 4_096), source: "",
+                directory: "/")
             let order = PlacementOrder(
                 domain: bundle.id, issuedAt: now, subject: .run(spec, isStopped: false, turn: 0))
             return (order.key, order.signed(by: signer, certificate: certificate))
@@ -46,7 +48,7 @@ enum SealingCost {
                 }
             }
             var values: [[UInt8]] = []
-            let spans: [Int] = [0, 1].map { host in
+            let durations: [Int] = [0, 1].map { host in
                 let begin = clock()
                 if host == 0 { values = orders.map { all[0].seal($0.bytes, under: $0.key) } }
                 for (order, value) in zip(orders, values) {
@@ -58,7 +60,7 @@ enum SealingCost {
                 }
                 return clock() - begin
             }
-            print(spans[0], spans[1])
+            print(durations[0], durations[1])
         }
     }
 }

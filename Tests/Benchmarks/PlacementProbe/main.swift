@@ -9,7 +9,8 @@ import Simulator
 let numbers = CommandLine.arguments.dropFirst().compactMap { UInt64($0) }
 if CommandLine.arguments.dropFirst().first == "burst", numbers.count == 3 {
     let burst = try PlacementBurst(Int(numbers[0]), hosts: Int(numbers[1]), seed: numbers[2])
-    let (tally, delays) = (burst.world.tally, burst.world.tally.delays.sorted())
+    let tally = burst.world.tally
+    let delays = burst.world.tally.delays.sorted()
     print(
         "\(tally.starts) starts, \(tally.ends) ends, the fullest host has \(burst.fullest) % of the mean; placed after ms: "
             + "median \(delays[delays.count / 2]), p99 \(delays[delays.count * 99 / 100]); "
@@ -34,13 +35,13 @@ for seed in numbers[0]..<(numbers[0] + numbers[1]) {
     starts += history.world.tally.starts
     ends += history.world.tally.ends
     let isWrong = !history.world.tally.overbooked.isEmpty || !history.world.tally.doubled.isEmpty
-    if let span = history.healed, span <= .seconds(20), !isWrong {
-        healed.append(span.milliseconds)
+    if let duration = history.healed, duration <= .seconds(20), !isWrong {
+        healed.append(duration.milliseconds)
     } else {
         failures += 1
-        let span = history.healed.map { "after \($0.milliseconds) ms" } ?? "never"
+        let duration = history.healed.map { "after \($0.milliseconds) ms" } ?? "never"
         print(
-            "seed \(seed), as wanted \(span): \(history.world.shortcomings) \(history.world.tally.overbooked.prefix(3)) \(history.world.tally.doubled.prefix(3))"
+            "seed \(seed), as wanted \(duration): \(history.world.shortcomings) \(history.world.tally.overbooked.prefix(3)) \(history.world.tally.doubled.prefix(3))"
         )
     }
 }

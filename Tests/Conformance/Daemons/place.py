@@ -9,7 +9,7 @@ import subprocess
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.abspath(f"{HERE}/../../..")
 EXECUTABLES = ("mesh", "mesh-launch", "mesh-sidecar", "mesh-node", "mesh-runner")
-# What mesh itself needs, the boot's part in making folders, and what asks.
+# What mesh itself needs, the boot's part in making directories, and what asks.
 BESIDE = """libsodium23 libslirp0 libnl-route-3-200 libssl3 liblua5.1-0 uidmap iproute2 procps systemd
     python3 python3-pika curl postgresql-client mariadb-client redis-tools mosquitto-clients bind9-dnsutils ldap-utils snmp
     smbclient openssh-client etcd-client""".split()

@@ -84,7 +84,7 @@ def work(seed):
         keys = [int(time.monotonic()) + dice.randrange(4) for _ in range(dice.choice([1, 1, 2, 3, 4]))]
         steps = [["append", key, next(numbers)] if dice.random() < 0.5 else ["read", key, None] for key in keys]
         try:
-            # The short patience leaves transactions on their way, and the long one sees how they end.
+            # The short timeout leaves transactions on their way, and the long one sees how they end.
             connection = connection or Connection(dice.choice([1, 10]))
             transact(connection, steps)
         except OSError:

@@ -9,16 +9,16 @@ import Glibc
 import Primitives
 import Rendezvous
 
-func place(_ text: String) -> Place {
+func place(_ text: String) -> DHTEndpoint {
     let parts = text.split(separator: ":")
     var address = in_addr()
     guard parts.count == 2, let port = UInt16(parts[1]), inet_pton(AF_INET, String(parts[0]), &address) == 1,
-        let place = Place(
+        let endpoint = DHTEndpoint(
             compact: withUnsafeBytes(of: address.s_addr) { Array($0) } + [
                 UInt8(port >> 8), UInt8(port & 255),
             ])
     else { fail("\(text) isn't an IPv4 address and port") }
-    return place
+    return endpoint
 }
 
 func fail(_ text: String) -> Never {
@@ -37,11 +37,11 @@ func now() -> MonotonicTime {
     return MonotonicTime(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
 }
 
-func socketAddress(_ place: Place) -> sockaddr_in {
+func socketAddress(_ endpoint: DHTEndpoint) -> sockaddr_in {
     var address = sockaddr_in()
     address.sin_family = sa_family_t(AF_INET)
-    withUnsafeMutableBytes(of: &address.sin_addr) { $0.copyBytes(from: place.compact.prefix(4)) }
-    address.sin_port = place.port.bigEndian
+    withUnsafeMutableBytes(of: &address.sin_addr) { $0.copyBytes(from: endpoint.compact.prefix(4)) }
+    address.sin_port = endpoint.port.bigEndian
     return address
 }
 
@@ -66,13 +66,13 @@ var node = DHTNode(DHTKey(at: own, using: &numbers), serves: serves, using: &num
 func perform(_ effects: [DHTNode.Effect]) {
     for effect in effects {
         switch effect {
-        case .send(let datagram, let place):
-            var address = socketAddress(place)
+        case .send(let datagram, let endpoint):
+            var address = socketAddress(endpoint)
             _ = withAddress(&address) { sendto(udp, datagram, datagram.count, 0, $0, size) }
-        case .found(let places, _):
-            for place in places {
-                let bytes = place.compact
-                say("found \(bytes[0]).\(bytes[1]).\(bytes[2]).\(bytes[3]):\(place.port)")
+        case .found(let endpoints, _):
+            for endpoint in endpoints {
+                let bytes = endpoint.compact
+                say("found \(bytes[0]).\(bytes[1]).\(bytes[2]).\(bytes[3]):\(endpoint.port)")
             }
         case .ended(_, let outcome):
             say("ended asked=\(outcome.asked) answered=\(outcome.answered) kept=\(outcome.kept)")
@@ -105,8 +105,8 @@ while true {
         let sender =
             withUnsafeBytes(of: from.sin_addr) { Array($0) }
             + withUnsafeBytes(of: from.sin_port) { Array($0) }
-        if count > 0, let place = Place(compact: sender) {
-            perform(node.receive(Array(buffer[..<count]), from: place, at: now(), using: &numbers))
+        if count > 0, let endpoint = DHTEndpoint(compact: sender) {
+            perform(node.receive(Array(buffer[..<count]), from: endpoint, at: now(), using: &numbers))
         }
     }
     perform(node.passTime(to: now(), using: &numbers))

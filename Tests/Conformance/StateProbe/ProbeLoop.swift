@@ -72,14 +72,15 @@ final class ProbeLoop {
         while true {
             var wait: Int32 = -1
             if let deadline = server.nextDeadline {
-                let span = deadline - ProbeLoop.now().monotonic
-                wait = Int32(clamping: (span.nanoseconds + 999_999) / 1_000_000)
+                let duration = deadline - ProbeLoop.now().monotonic
+                wait = Int32(clamping: (duration.nanoseconds + 999_999) / 1_000_000)
             }
             poll(&watched, nfds_t(watched.count), wait)
             let now = ProbeLoop.now()
             if watched[0].revents != 0 { accept(now) }
             for index in stride(from: watched.count - 1, to: 0, by: -1) where watched[index].revents != 0 {
-                let (socket, events) = (watched[index].fd, Int32(watched[index].revents))
+                let socket = watched[index].fd
+                let events = Int32(watched[index].revents)
                 watched[index].revents = 0
                 if events & POLLOUT != 0 { flush(socket) }
                 if events & ~POLLOUT != 0 { read(socket, now) }

@@ -84,7 +84,7 @@ class Cache:
             file.writelines(f"deb-src {key}{target}\n" for target in sorted(set(targets.splitlines())))
         options = [f"-oDir::Etc::sourcelist={place}/sources.list", "-oDir::Etc::sourceparts=-",
                    f"-oDir::State::lists={place}/lists", f"-oDir::Cache={place}/cache", "-oAcquire::Languages=none",
-                   # Who downloads is who asks: a folder in a home may be closed to others.
+                   # Who downloads is who asks: a directory in a home may be closed to others.
                    "-oAPT::Sandbox::User="]
         call(["apt-get", "-q", *options, "update"], "the lists of source packages", 300)
         call(["apt-get", "-q", *options, "source", "--download-only", name], f"{name}'s source", 300, cwd=place)

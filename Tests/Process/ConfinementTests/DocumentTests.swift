@@ -7,7 +7,7 @@ import Testing
 
 /// docs/CONFINEMENT.md lists what each process may call, from the tables that its filter is made of.
 ///
-/// `MESH_WRITE_TABLES=1` writes the lists anew instead of comparing them.
+/// `MESH_WRITE_TABLES=1` writes the lists again instead of comparing them.
 @Suite("The list of system calls")
 struct DocumentTests {
     private static let file = URL(filePath: #filePath).appending(path: "../../../../docs/CONFINEMENT.md")

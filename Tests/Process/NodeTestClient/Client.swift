@@ -44,7 +44,7 @@ final class Client {
 
     private func connect() {
         let node = NodeClient(
-            path: paths.topicsSocket, instanceFolder: paths.instanceFolder(options.instance),
+            path: paths.topicsSocket, instanceDirectory: paths.instanceDirectory(options.instance),
             launcherProcessID: options.launcher, eventLoop: eventLoop
         ) { self.handle($0) }
         self.node = node

@@ -128,13 +128,13 @@ struct BadInputTests {
         let first = try node.start()
         let before = try #require(try TestClient(node, "web").line("certificate"))
         first.end(SIGTERM)
-        try FileManager.default.removeItem(atPath: node.paths.issuerFolder)
+        try FileManager.default.removeItem(atPath: node.paths.issuerDirectory)
         try node.start()
         let after = try #require(try TestClient(node, "web").line("certificate"))
         #expect(before == after)
     }
 
-    @Test("runtime folders that others may write, or that aren't folders, are refused with the fix")
+    @Test("runtime directories that others may write, or that aren't directories, are refused with the fix")
     func badRuntime() throws {
         let writable = try NodeProcess()
         try FileManager.default.createDirectory(
@@ -147,8 +147,8 @@ struct BadInputTests {
         ] {
             let process = try node.start()
             #expect(process.wait() == 125)
-            let complaint = process.complaint()
-            #expect(complaint.contains(expected), "\(complaint)")
+            let failure = process.errorText()
+            #expect(failure.contains(expected), "\(failure)")
         }
     }
 
@@ -171,7 +171,7 @@ struct BadInputTests {
         let client = try TestClient(node, "web")
         let failure = try #require(client.line("failed"))
         #expect(failure.contains("No space left on device; free some disk space"), "\(failure)")
-        #expect(access(node.paths.trustFolder, F_OK) != 0)
+        #expect(access(node.paths.trustDirectory, F_OK) != 0)
         unlink(filler)
         let later = try TestClient(node, "web")
         #expect(later.line("certificate") != nil)
@@ -206,16 +206,16 @@ struct BadInputTests {
             chown(paths.trustBundleFile, 12345, 12345)
             return paths.trustBundleFile
         case .missingTrust:
-            try FileManager.default.removeItem(atPath: paths.trustFolder)
-            return paths.trustFolder
+            try FileManager.default.removeItem(atPath: paths.trustDirectory)
+            return paths.trustDirectory
         }
     }
 
     private func snapshot(_ paths: MeshPaths) -> [String: Data?] {
         var files: [String: Data?] = [:]
-        for folder in [paths.trustFolder, paths.issuerFolder] {
-            for name in (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? [] {
-                files[folder + "/" + name] = FileManager.default.contents(atPath: folder + "/" + name)
+        for directory in [paths.trustDirectory, paths.issuerDirectory] {
+            for name in (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? [] {
+                files[directory + "/" + name] = FileManager.default.contents(atPath: directory + "/" + name)
             }
         }
         return files

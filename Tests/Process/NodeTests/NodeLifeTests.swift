@@ -7,7 +7,7 @@ import Workloads
 
 @Suite("A node's life")
 struct NodeLifeTests {
-    @Test("the first node makes its folders, a local domain and two sockets, closed to other users")
+    @Test("the first node makes its directories, a local domain and two sockets, closed to other users")
     func firstUse() throws {
         let node = try NodeProcess()
         try node.start()
@@ -16,11 +16,12 @@ struct NodeLifeTests {
         #expect(certificate.hasPrefix("certificate local-"))
         #expect(certificate.hasSuffix(" 3900 svc/default/web"))
         // Root's node serves others too: they may reach its sockets, and list nothing.
-        let (runtime, folder, socket) = geteuid() == 0 ? (0o755, 0o711, 0o666) : (0o700, 0o700, 0o600)
+        let (runtime, directory, socket) = geteuid() == 0 ? (0o755, 0o711, 0o666) : (0o700, 0o700, 0o600)
         for (path, mode) in [
-            (node.paths.runtime, mode_t(runtime)), (node.paths.nodeFolder, mode_t(folder)),
+            (node.paths.runtime, mode_t(runtime)), (node.paths.nodeDirectory, mode_t(directory)),
             (node.paths.topicsSocket, mode_t(socket)), (node.paths.issuerSocket, mode_t(socket)),
-            (node.paths.state, 0o700), (node.paths.trustFolder, 0o700), (node.paths.issuerFolder, 0o700),
+            (node.paths.state, 0o700), (node.paths.trustDirectory, 0o700),
+            (node.paths.issuerDirectory, 0o700),
             (node.paths.issuerKeyFile, 0o600), (node.paths.rootKeyFile, 0o600),
             (node.paths.discoveryKeyFile, 0o600), (node.paths.nodeLog, 0o600),
         ] {
@@ -173,7 +174,7 @@ struct NodeLifeTests {
         let node = try NodeProcess()
         let process = try node.start(["issuer"])
         #expect(process.wait() == 125)
-        #expect(process.complaint().contains("started by mesh-node"))
+        #expect(process.errorText().contains("started by mesh-node"))
     }
 
     @Test("an unknown argument is an error with the usage")
@@ -181,6 +182,6 @@ struct NodeLifeTests {
         let node = try NodeProcess()
         let process = try node.start(["--nonsense"])
         #expect(process.wait() == 125)
-        #expect(process.complaint().contains("usage: mesh-node"))
+        #expect(process.errorText().contains("usage: mesh-node"))
     }
 }

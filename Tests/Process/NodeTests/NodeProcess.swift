@@ -1,11 +1,11 @@
-// A built mesh-node in folders of its own, and what a test does with it.
+// A built mesh-node in directories of its own, and what a test does with it.
 
 import Foundation
 import Glibc
 import Testing
 import Workloads
 
-/// One node's folders, and its processes. Each test has its own; nothing of the user's is touched.
+/// One node's directories, and its processes. Each test has its own; nothing of the user's is touched.
 final class NodeProcess {
     let root: String
     let paths: MeshPaths
@@ -34,7 +34,7 @@ final class NodeProcess {
         return own[..<(own.lastIndex(of: "/") ?? own.startIndex)] + "/" + name
     }
 
-    /// Whether every folder above the executable may be entered by anyone.
+    /// Whether every directory above the executable may be entered by anyone.
     static func isReachableByOthers(_ name: String) -> Bool {
         var path = executable(name)
         while let slash = path.lastIndex(of: "/"), slash != path.startIndex {

@@ -92,7 +92,8 @@ struct PolicyNodeTests {
     @Test("a policy is kept for its owner alone, told to sidecars, and named in each new certificate")
     func kept() throws {
         let domain = try Domain()
-        let (node, paths) = (domain.node, domain.node.paths)
+        let node = domain.node
+        let paths = domain.node.paths
         let sidecar = try TestClient(node, "web")
         #expect(sidecar.line("head")?.hasPrefix("head 0/") == true)
         #expect(sidecar.line("connected") != nil)
@@ -104,7 +105,7 @@ struct PolicyNodeTests {
             eventually {
                 FileManager.default.contents(atPath: paths.policyFile).map(Array.init) == policy.encoded
             })
-        for (path, mode) in [(paths.policyFolder, mode_t(0o700)), (paths.policyFile, 0o600)] {
+        for (path, mode) in [(paths.policyDirectory, mode_t(0o700)), (paths.policyFile, 0o600)] {
             var status = stat()
             #expect(lstat(path, &status) == 0 && status.st_mode & 0o7777 == mode, "\(path)")
         }
@@ -115,10 +116,11 @@ struct PolicyNodeTests {
         #expect(gone.line("failed")?.contains("identity default/gone is revoked") == true)
     }
 
-    @Test("an issuer that is killed, and a node that starts anew, go on with the same head")
+    @Test("an issuer that is killed, and a node that starts again, go on with the same head")
     func survives() throws {
         let domain = try Domain()
-        let (node, paths) = (domain.node, domain.node.paths)
+        let node = domain.node
+        let paths = domain.node.paths
         let policy = try domain.policy(3)
         _ = try hand(node, policy.encoded, as: policy.head)
         // Before anybody has asked for a certificate under it.
@@ -159,14 +161,14 @@ struct PolicyNodeTests {
         }
         let next = try domain.policy(6)
         // Signed by a key that the certificate beside it doesn't name.
-        let stranger = SigningKeyPair(seed: [UInt8](repeating: 8, count: 32))
-        let forged = try domain.document(6).sealed(by: stranger, certificate: domain.certificate)
+        let outsider = SigningKeyPair(seed: [UInt8](repeating: 8, count: 32))
+        let forged = try domain.document(6).sealed(by: outsider, certificate: domain.certificate)
         try refuses(forged.encoded, forged.head, "the policy's signature is wrong")
         // Certified by nobody that the domain knows.
         var contents = domain.certificate.contents
-        contents.signingKey = stranger.publicKey
+        contents.signingKey = outsider.publicKey
         let own = try domain.document(6, salt: "own").signed(
-            by: stranger, certificate: contents.signed(by: stranger))
+            by: outsider, certificate: contents.signed(by: outsider))
         try refuses(own.encoded, own.head, "which the trust bundle doesn't hold")
         try refuses(policy.encoded, next.head, "was asked for")
         var damaged = next.encoded
@@ -188,8 +190,10 @@ struct PolicyNodeTests {
     @Test("two policies of one epoch are kept both, and only one that settles both is taken")
     func conflict() throws {
         let domain = try Domain()
-        let (node, paths) = (domain.node, domain.node.paths)
-        let (first, second) = (try domain.policy(1, salt: "a"), try domain.policy(1, salt: "b"))
+        let node = domain.node
+        let paths = domain.node.paths
+        let first = try domain.policy(1, salt: "a")
+        let second = try domain.policy(1, salt: "b")
         _ = try hand(node, first.encoded, as: first.head)
         let said = try hand(node, second.encoded, as: second.head)
         #expect(said.contains(.policy(.head(first.head))) && said.contains(.policy(.head(second.head))))

@@ -64,7 +64,7 @@ final class Subprocess {
     }
 
     /// Everything that it writes to standard error until it closes it.
-    func complaint() -> String {
+    func errorText() -> String {
         var text: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 4096)
         while true {

@@ -64,7 +64,7 @@ struct TopicTests {
             return CBOR.array([.bytes(id), .unsigned(1), .unsigned(end)])
         }
         try FileManager.default.createDirectory(
-            atPath: node.paths.tombstonesFolder, withIntermediateDirectories: true,
+            atPath: node.paths.tombstonesDirectory, withIntermediateDirectories: true,
             attributes: [.posixPermissions: 0o700])
         let bytes = CBOR.array([.unsigned(1)] + past).encoded()
         try Data(bytes).write(to: URL(filePath: node.paths.nodeMemoryFile))
@@ -79,19 +79,19 @@ struct TopicTests {
         #expect(!node.log.contains("is left out"))
     }
 
-    @Test("the folder of an instance is removed when neither sidecar nor launcher is left")
-    func removesFolders() throws {
+    @Test("the directory of an instance is removed when neither sidecar nor launcher is left")
+    func removesDirectories() throws {
         let node = try NodeProcess()
         try node.start()
         let id = try #require([UInt8](hex: instance).flatMap { InstanceID($0) })
-        let folder = node.paths.instanceFolder(id)
-        let kept = node.paths.instancesFolder + "/kept"
+        let directory = node.paths.instanceDirectory(id)
+        let kept = node.paths.instancesDirectory + "/kept"
         let launcher = try Subprocess("/bin/sleep", ["600"], environment: [:])
-        for path in [folder, folder + "/inner", kept] {
+        for path in [directory, directory + "/inner", kept] {
             try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
         }
-        try "x".write(toFile: folder + "/inner/file", atomically: false, encoding: .utf8)
-        try FileManager.default.createSymbolicLink(atPath: folder + "/link", withDestinationPath: kept)
+        try "x".write(toFile: directory + "/inner/file", atomically: false, encoding: .utf8)
+        try FileManager.default.createSymbolicLink(atPath: directory + "/link", withDestinationPath: kept)
         let web = try TestClient(
             node, "web", "--instance", instance, "--launcher", "\(launcher.processID)")
         let witness = try TestClient(node, "curl")
@@ -99,11 +99,11 @@ struct TopicTests {
         #expect(witness.line("registered") != nil)
         web.kill9()
         #expect(eventually { node.log.contains("has ended") })
-        // While the launcher lives the folder stays, however late it is.
+        // While the launcher lives the directory stays, however late it is.
         usleep(3_500_000)
-        #expect(access(folder, F_OK) == 0)
+        #expect(access(directory, F_OK) == 0)
         launcher.end(SIGTERM)
-        #expect(eventually { access(folder, F_OK) != 0 })
+        #expect(eventually { access(directory, F_OK) != 0 })
         #expect(access(kept, F_OK) == 0)
     }
 

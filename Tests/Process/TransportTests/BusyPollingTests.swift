@@ -13,10 +13,10 @@ struct BusyPollingTests {
         {
             var polled: [UInt64] = []
             for wait in repeatElement(waits, count: times).joined() {
-                let span = MonotonicTime.Span(nanoseconds: wait * 1_000)
+                let duration = MonotonicTime.Duration(nanoseconds: wait * 1_000)
                 if polls { polled.append(wait) }
-                now = now + span
-                polling.beginTurn(at: now, polled: polls ? min(span, BusyPolling.span) : .seconds(0))
+                now = now + duration
+                polling.beginTurn(at: now, polled: polls ? min(duration, BusyPolling.duration) : .seconds(0))
                 polls = polling.endTurn(at: now, sockets: sockets, bytesRead: bytes)
             }
             return polled

@@ -54,9 +54,10 @@ struct LendingTests {
     func account() throws {
         let pair = try LinkPair.established(isLocal: true)
         defer { pair.stop() }
-        let (own, end) = (KeptEnd(), KeptEnd())
+        let own = KeptEnd()
+        let end = KeptEnd()
         let id = try pair.openStream(to: end, from: own)
-        let account = FlowAccount(hasCallerEnded: true, answerSpan: .milliseconds(7))
+        let account = FlowAccount(hasCallerEnded: true, answerTimeout: .milliseconds(7))
         try pair.until("the stream is there") { pair.callee?.streamCount == 1 }
         try pair.run {
             pair.callee?.send(.account(id, account))

@@ -20,7 +20,8 @@ struct LinkDomain {
         let rootKey = SigningKeyPair(seed: [UInt8](repeating: 1, count: 32))
         issuerKey = SigningKeyPair(seed: [UInt8](repeating: 2, count: 32))
         let now = Now.current().wall.seconds
-        let (begin, end) = (WallTime(seconds: now - 86_400), WallTime(seconds: now + 864_000))
+        let begin = WallTime(seconds: now - 86_400)
+        let end = WallTime(seconds: now + 864_000)
         let root = try CertificateContents(
             kind: .root, trustDomain: "mesh.test", subject: nil, signingKey: rootKey.publicKey,
             notBefore: begin, notAfter: end, serial: 1
@@ -111,7 +112,7 @@ final class KeptEnd: StreamEnd, @unchecked Sendable {
 }
 
 /// Whom the callee's end of a pair hears from.
-private final class LinkListener: SocketUser {
+private final class LinkListener: SocketHandler {
     let socket: Int32
     var accepted: (Int32) -> Void = { _ in }
 

@@ -13,7 +13,8 @@ struct PeerLinkLoadTests {
     func turns() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = ([KeptEnd(), KeptEnd()], [KeptEnd(), KeptEnd()])
+        let near = [KeptEnd(), KeptEnd()]
+        let far = [KeptEnd(), KeptEnd()]
         let ids = try (0...1).map { try pair.openStream(to: far[$0], from: near[$0]) }
         let sizes = [16 << 20, 1 << 20]
         try pair.run {
@@ -31,7 +32,8 @@ struct PeerLinkLoadTests {
     func rekeying() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near)
         let count = 5 << 20
         try pair.until("attached") { pair.callee?.streamCount == 1 }
@@ -104,7 +106,8 @@ struct PeerLinkLoadTests {
     func trimming() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near)
         try pair.run { _ = pair.caller.write(ByteBuffer(repeating: 1, count: 4 << 20), on: id) }
         try pair.until("all bytes") { far.bytes.count == 4 << 20 }
@@ -142,7 +145,8 @@ struct PeerLinkLoadTests {
             let dice = Int.random(in: 0..<40, using: &numbers)
             let size = [1, 100, 2_048, 2_049, 30_000, 70_000, 300_000].randomElement(using: &numbers)!
             let byte = UInt8.random(in: 0...255, using: &numbers)
-            let (script, id) = (scripts[index], ids[index])
+            let script = scripts[index]
+            let id = ids[index]
             try pair.run {
                 guard let link = end == 0 ? pair.caller : pair.callee, script.resetBy == nil,
                     !script.isFinished[end], ends[index][end].reset == nil

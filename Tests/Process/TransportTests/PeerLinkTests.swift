@@ -73,7 +73,7 @@ struct PeerLinkTests {
                 let option = LinkSocket.retransmissionMaximum
                 let socket = try #require(link?.socket?.descriptor)
                 #expect(getsockopt(socket, Int32(IPPROTO_TCP), option, &milliseconds, &size) == 0)
-                #expect(milliseconds == Int32(Limits.retransmissionSpan.milliseconds))
+                #expect(milliseconds == Int32(Limits.retransmissionDuration.milliseconds))
             }
         }
     }
@@ -120,7 +120,8 @@ struct PeerLinkTests {
     func exchange() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near)
         try pair.run {
             pair.caller.send(.calls(.ports([80])))
@@ -146,7 +147,8 @@ struct PeerLinkTests {
         let pair = try LinkPair.established()
         defer { pair.stop() }
         let count = 40
-        let (near, far) = ((0..<count).map { _ in KeptEnd() }, (0..<count).map { _ in KeptEnd() })
+        let near = (0..<count).map { _ in KeptEnd() }
+        let far = (0..<count).map { _ in KeptEnd() }
         let ids = try (0..<count).map { try pair.openStream(to: far[$0], from: near[$0]) }
         let payloads = (0..<count).map { stream in
             var payload = ByteBuffer()
@@ -175,7 +177,8 @@ struct PeerLinkTests {
     func backPressure() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         far.takes = { _ in }
         let id = try pair.openStream(to: far, from: near)
         let window = Limits.streamWindowInitialBytes
@@ -195,11 +198,13 @@ struct PeerLinkTests {
     func noHeadOfLineBlocking() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         far.takes = { _ in }
         let bulk = try pair.openStream(to: far, from: near)
         try pair.run { _ = pair.caller.write(ByteBuffer(repeating: 1, count: 4 << 20), on: bulk) }
-        let (nearSmall, farSmall) = (KeptEnd(), KeptEnd())
+        let nearSmall = KeptEnd()
+        let farSmall = KeptEnd()
         let small = try pair.openStream(to: farSmall, from: nearSmall)
         try pair.run { _ = pair.caller.write(ByteBuffer(string: "small"), on: small) }
         try pair.until("the small request") { farSmall.bytes == Array("small".utf8) }
@@ -209,7 +214,8 @@ struct PeerLinkTests {
     func reset() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near)
         try pair.until("attached") { pair.callee?.streamCount == 1 }
         try pair.run { pair.caller.reset(id, .workloadReset) }
@@ -225,7 +231,8 @@ struct PeerLinkTests {
     func revoked() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         _ = try pair.openStream(to: far, from: near)
         try pair.run {
             let permit = try linkPermit()
@@ -244,7 +251,8 @@ struct PeerLinkTests {
     func datagrams() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near, protocol: .udp)
         let sizes = [1, 0, 1_400, Limits.datagramBytesMaximum]
         try pair.run {
@@ -260,7 +268,8 @@ struct PeerLinkTests {
     func datagramQueue() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near, protocol: .udp)
         let excess = 10
         try pair.run {
@@ -283,7 +292,8 @@ struct PeerLinkTests {
     func renewal() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         let id = try pair.openStream(to: far, from: near)
         let renewed = try pair.domain.credential("client", key: 51, serial: 77)
         try pair.run {
@@ -299,7 +309,8 @@ struct PeerLinkTests {
     func closing() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         _ = try pair.openStream(to: far, from: near)
         try pair.until("attached") { pair.callee?.streamCount == 1 }
         try pair.run {
@@ -320,7 +331,8 @@ struct PeerLinkTests {
     func connectionLost() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
-        let (near, far) = (KeptEnd(), KeptEnd())
+        let near = KeptEnd()
+        let far = KeptEnd()
         _ = try pair.openStream(to: far, from: near)
         try pair.until("attached") { pair.callee?.streamCount == 1 }
         try pair.run { pair.callee?.socket?.close() }
@@ -331,13 +343,13 @@ struct PeerLinkTests {
         }
     }
 
-    @Test("garbage from a stranger is closed without an answer")
+    @Test("garbage from an unauthenticated peer is closed without an answer")
     func garbage() throws {
         let pair = try LinkPair.established()
         defer { pair.stop() }
         let address = try #require(pair.address.socketAddress)
         let answer = NIOLoopBoundBox.makeBoxSendingValue(ByteBuffer(), eventLoop: pair.loop)
-        let stranger = try ClientBootstrap(group: pair.loop)
+        let outsider = try ClientBootstrap(group: pair.loop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(
@@ -345,8 +357,8 @@ struct PeerLinkTests {
                 }
             }
             .connect(to: address).wait()
-        try stranger.writeAndFlush(ByteBuffer(string: "GET / HTTP/1.1\r\n\r\n")).wait()
-        try stranger.closeFuture.wait()
+        try outsider.writeAndFlush(ByteBuffer(string: "GET / HTTP/1.1\r\n\r\n")).wait()
+        try outsider.closeFuture.wait()
         try pair.run {
             #expect(answer.value.readableBytes == 0)
             #expect(pair.calleeNotes.closed.map(\.0) == [.protocolError])
@@ -363,5 +375,5 @@ private final class Listening: ChannelInboundHandler, Sendable {
 
 /// Touched on the links' event loop only.
 private final class PingAnswers: @unchecked Sendable {
-    var all: [MonotonicTime.Span?] = []
+    var all: [MonotonicTime.Duration?] = []
 }

@@ -96,7 +96,9 @@ struct AlertLedgerTests {
 
     @Test("a record counts only where a manager's key has signed it")
     func records() throws {
-        let (root, key, now) = (Self.key(1), Self.key(2), JournalTests.begin)
+        let root = Self.key(1)
+        let key = Self.key(2)
+        let now = JournalTests.begin
         let bundle = try IssuerDomain.localBundle(rootKey: root, at: now)
         let trust = OrderTrust(bundle: bundle, revoked: [])
         func certificate(_ names: IdentityPattern, by root: SigningKeyPair) throws -> Certificate {
@@ -147,7 +149,8 @@ struct AlertLedgerTests {
     @Test("no damage to a page of history, a report or a ledger ends its reader")
     func mutations() throws {
         var (status, settings, view) = (AlertStatus(), AlertSettings(), AlertLedger.View(host: "a"))
-        (view.troubles, settings.receivers) = ([AlertLedgerTests.crash], [AlertLedgerTests.hook])
+        view.troubles = [AlertLedgerTests.crash]
+        settings.receivers = [AlertLedgerTests.hook]
         status.ledger.review(view, for: settings.receivers, at: JournalTests.begin)
         let page = HistoryPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
         let reader = SealKey(of: AlertLedgerTests.key(1)).publicKey

@@ -11,8 +11,9 @@ import Workloads
     private let name = try! WorkloadName(namespace: "shop", name: "db")
 
     private func world(seed: UInt64) -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
         world.run(for: .seconds(5))
         return world
@@ -25,8 +26,10 @@ import Workloads
         for duty in [HostStatus.Duty.drained, .cordoned] {
             var world = world(seed: 1)
             var spec = PlacedSpec(workload: name, version: 1)
-            (spec.volumes, spec.place.home) = (["shop/data"], world.hosts[0].placer.hostStatus.host)
-            (world.hosts[0].facts.duty, world.hosts[0].facts.volumes) = (duty, hasVolume ? spec.volumes : [])
+            spec.volumes = ["shop/data"]
+            spec.placement.home = world.hosts[0].placer.hostStatus.host
+            world.hosts[0].facts.duty = duty
+            world.hosts[0].facts.volumes = hasVolume ? spec.volumes : []
             world.run(for: .seconds(2))
             world.apply(spec, on: 1)
             world.run(for: .seconds(20))

@@ -18,7 +18,8 @@ import Workloads
             _ seconds: Int, disk: UInt64 = 5_000, memory: UInt64 = 5_000, stall: String? = "0.00"
         ) -> HostPressure? {
             var reading = PressureWatch.Reading()
-            (reading.diskFree, reading.diskTotal) = (disk << 20, 10_000 << 20)
+            reading.diskFree = disk << 20
+            reading.diskTotal = 10_000 << 20
             reading.read(
                 memory: "MemTotal:  \(10_000 << 10) kB\nMemFree:  1 kB\nMemAvailable:  \(memory << 10) kB\n",
                 stalls: stall.map { "some avg10=\($0) avg60=99.00 avg300=0.00 total=1\nfull avg10=0.00" }
@@ -59,15 +60,16 @@ import Workloads
     }
 
     private func world(_ hosts: Int, seed: UInt64) throws -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: 1, seed: seed, capacity: capacity)
         for name in ["web", "single", "named", "folder", "store"] {
             var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: name), version: 1)
-            if name == "web" { spec.place.reserve.memory = 1 << 30 }
+            if name == "web" { spec.placement.reserve.memory = 1 << 30 }
             if name == "named" { spec.volumes = ["default/data"] }
             if name == "folder" { world.hosts[0].facts.volumeWriters = [spec.workload] }
-            spec.place.endsFirst = name == "store"
+            spec.placement.endsFirst = name == "store"
             world.apply(spec, on: 0)
         }
         world.run(for: .seconds(2))

@@ -10,15 +10,16 @@ import Workloads
 @Suite("Hosts that are reset")
 struct HostResetTests {
     private func world(_ hosts: Int, workloads: Int, seed: UInt64) throws -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
-        world.provingSpan = .seconds(5)
+        world.provingDuration = .seconds(5)
         world.run(for: .seconds(1))
         for number in 0..<workloads {
             var spec = PlacedSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(number)"), version: 1)
-            spec.place.count = .number(number % 8 == 0 ? 2 : 1)
+            spec.placement.count = .number(number % 8 == 0 ? 2 : 1)
             world.apply(spec, on: 0)
         }
         world.run(for: .seconds(8))
@@ -33,7 +34,8 @@ struct HostResetTests {
         #expect(world.shortcomings.isEmpty, "\(world.shortcomings.prefix(3))")
         var random = SeededRandom(seed: seed)
         var back: [(index: Int, at: MonotonicTime)] = []
-        var (lost, surplus) = (0, 0)
+        var lost = 0
+        var surplus = 0
         // The last one goes after 27 s.
         for step in 0..<470 {
             if step < 300, step % 30 == 0 {

@@ -13,7 +13,7 @@ import Testing
         }
     )
 
-    @Test("no damage to a host's sheet ends those who read it")
+    @Test("no damage to a host's status ends those who read it")
     func mutations() throws {
         try Mutations.check(
             "host-sheet", of: [Self.property], from: [try HostStatusTests.hostStatus().encoded()])

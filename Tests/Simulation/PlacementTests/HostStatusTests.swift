@@ -7,7 +7,7 @@ import SeededInput
 import Testing
 import Workloads
 
-@Suite("Host sheets")
+@Suite("Host statuses")
 struct HostStatusTests {
     static func hostStatus() throws -> HostStatus {
         let web = try WorkloadName(namespace: "shop", name: "web")
@@ -18,7 +18,8 @@ struct HostStatusTests {
         hostStatus.capacity.processors = 2_000
         hostStatus.labels = ["disk": "ssd"]
         hostStatus.volumes = ["shop/data"]
-        hostStatus.claims[Slot(web, 2)] = HostStatus.Assignment(epoch: 4, version: .max, standing: .ready)
+        hostStatus.assignments[Slot(web, 2)] = HostStatus.Assignment(
+            epoch: 4, version: .max, standing: .ready)
         hostStatus.counts[web] = HostStatus.Count(number: 3, reason: "they use 80% of 70%")
         hostStatus.details.volumeTimes = ["shop/data": 5]
         hostStatus.details.operates = ["shop/*"]
@@ -26,7 +27,7 @@ struct HostStatusTests {
         hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(LeaseOrigin(host: "a", time: 4)))
         hostStatus.details.leases[web]?.lapsed = LeaseTerm(epoch: 2, holder: "b")
         hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
-        hostStatus.claims[Slot(web, 2)]?.isOnTrial = true
+        hostStatus.assignments[Slot(web, 2)]?.isOnTrial = true
         hostStatus.setbacks = [
             Setback(web, version: 9, .ended("exit code 3")), Setback(web, version: 8, .overridden(by: "b")),
             Setback(web, version: 7, .notUpdated("no registry")),
@@ -49,7 +50,7 @@ struct HostStatusTests {
         fields[66] = .text("new")
         fields[5] = .text("sleepy")
         let read = try HostStatus(canonical: fields.item.encoded())
-        #expect(read.duty == .cordoned && read.claims.count == 1)
+        #expect(read.duty == .cordoned && read.assignments.count == 1)
     }
 
     @Test("one that has come in part is refused")

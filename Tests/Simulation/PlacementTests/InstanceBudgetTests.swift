@@ -10,8 +10,9 @@ import Workloads
 @Suite("Instances that stay ready")
 struct InstanceBudgetTests {
     private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
         return world
@@ -43,14 +44,14 @@ struct InstanceBudgetTests {
         #expect(throws: ConfigurationError.self) { try budget("few") }
     }
 
-    @Test("where none may be missing, each begins by the newer wish elsewhere before it ends")
+    @Test("where none may be missing, each begins by the newer spec elsewhere before it ends")
     func changes() throws {
         for seed: UInt64 in 1...10 {
             var world = world(3, seed: seed)
             var spec = PlacedSpec(
                 workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-            spec.place.count = .number(3)
-            spec.place.budget = try budget("100%")
+            spec.placement.count = .number(3)
+            spec.placement.budget = try budget("100%")
             world.apply(spec, on: 0)
             world.run(for: .seconds(3))
             spec.version = 2
@@ -68,8 +69,8 @@ struct InstanceBudgetTests {
     func alone() throws {
         var world = world(1, seed: 1)
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-        spec.place.count = .number(2)
-        spec.place.budget = try budget("2")
+        spec.placement.count = .number(2)
+        spec.placement.budget = try budget("2")
         world.apply(spec, on: 0)
         world.run(for: .seconds(3))
         spec.version = 2
@@ -86,13 +87,14 @@ struct InstanceBudgetTests {
     func moves() throws {
         for seed: UInt64 in 1...10 {
             var world = world(4, seed: seed)
-            world.startSpan = .seconds(2)
+            world.startDuration = .seconds(2)
             var specs: [PlacedSpec] = []
             for number in 0..<3 {
                 var spec = PlacedSpec(
                     workload: try WorkloadName(namespace: "default", name: "db-\(number)"), version: 1)
-                (spec.place.isExclusive, spec.place.home) = (true, "h\(number)")
-                spec.place.budget = try budget("missing=1", "group=db")
+                spec.placement.isExclusive = true
+                spec.placement.home = "h\(number)"
+                spec.placement.budget = try budget("missing=1", "group=db")
                 specs.append(spec)
                 world.apply(spec, on: 0)
             }
@@ -100,7 +102,7 @@ struct InstanceBudgetTests {
             #expect(ready(world) == 3)
             for spec in specs {
                 var spec = spec
-                spec.place.home = "h3"
+                spec.placement.home = "h3"
                 world.apply(spec, on: 0)
             }
             var fewest = 3
@@ -113,7 +115,7 @@ struct InstanceBudgetTests {
             }
             #expect(fewest == 2 && world.tally.doubled.isEmpty, "seed \(seed): \(fewest)")
             #expect(world.hosts[3].programs.count == 3, "seed \(seed): \(world.shortcomings)")
-            #expect(said.contains { $0.total == 3 && $0.ready == 2 && !$0.isForGood }, "\(said)")
+            #expect(said.contains { $0.total == 3 && $0.ready == 2 && !$0.isPermanent }, "\(said)")
         }
     }
 
@@ -121,15 +123,16 @@ struct InstanceBudgetTests {
     func never() throws {
         var world = world(2, seed: 1)
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
-        (spec.place.isExclusive, spec.place.home) = (true, "h0")
-        spec.place.budget = try budget("1")
+        spec.placement.isExclusive = true
+        spec.placement.home = "h0"
+        spec.placement.budget = try budget("1")
         world.apply(spec, on: 0)
         world.run(for: .seconds(3))
-        spec.place.home = "h1"
+        spec.placement.home = "h1"
         world.apply(spec, on: 0)
         world.run(for: .seconds(20))
         #expect(world.hosts[0].programs.count == 1 && world.tally.ends == 0)
         let says = world.hosts[1].placer.answers(to: spec.workload).flatMap(\.waits)
-        #expect(says.contains { $0.isForGood }, "\(says)")
+        #expect(says.contains { $0.isPermanent }, "\(says)")
     }
 }

@@ -18,9 +18,10 @@ struct InstanceScalerTests {
         return range
     }
 
-    private var reserve: PlaceSettings.Reserve {
-        var reserve = PlaceSettings.Reserve()
-        (reserve.processors, reserve.memory) = (500, 100 << 20)
+    private var reserve: PlacementSettings.Reserve {
+        var reserve = PlacementSettings.Reserve()
+        reserve.processors = 500
+        reserve.memory = 100 << 20
         return reserve
     }
 
@@ -72,7 +73,7 @@ struct InstanceScalerTests {
     }
 
     @Test("fewer once that was enough for five minutes, or for as long as is said")
-    func patience() throws {
+    func timeout() throws {
         let range = try Self.range("least=1", "most=10", "processor=70%")
         let idle = [usage(10), usage(10), usage(10)]
         #expect(count(idle, range, after: 300) == 3)
@@ -94,15 +95,16 @@ struct InstanceScalerTests {
     @Test(
         "hosts that share a workload have as many as its work takes, also once the one that decides is gone")
     func hosts() throws {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         for seed: UInt64 in 1...10 {
             var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
             world.run(for: .seconds(1))
             let name = try WorkloadName(namespace: "default", name: "web")
             var spec = PlacedSpec(workload: name, version: 1)
-            (spec.place.count, spec.place.reserve) = (.number(2), reserve)
-            spec.place.range = try Self.range("least=2", "most=6", "processor=70%", "down=30s")
+            (spec.placement.count, spec.placement.reserve) = (.number(2), reserve)
+            spec.placement.range = try Self.range("least=2", "most=6", "processor=70%", "down=30s")
             world.apply(spec, on: 0)
             world.run(for: .seconds(5))
             func running() -> Int { world.hosts.filter(\.isAlive).map(\.programs.count).reduce(0, +) }

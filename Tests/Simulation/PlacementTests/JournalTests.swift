@@ -61,7 +61,7 @@ struct JournalTests {
         #expect(journal.pages.count <= 2 && all(journal).count >= 35 * 4)
     }
 
-    @Test("a host that was installed anew takes its former entries over once")
+    @Test("a host that was installed again takes its former entries over once")
     func absorption() {
         var journal = Journal()
         journal.add(Self.entry("a/web", "new", after: 9))
@@ -69,7 +69,7 @@ struct JournalTests {
         #expect(all(journal).map(\.text) == ["old", "new"])
     }
 
-    @Test("last words of a shared page open for its readers alone")
+    @Test("last output of a shared page open for its readers alone")
     func seal() throws {
         let readers = (1...3).map { SealKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
         let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]
@@ -84,7 +84,7 @@ struct JournalTests {
         }
     }
 
-    @Test("keys that lead out of the history's folder name no page")
+    @Test("keys that lead out of the history's directory name no page")
     func keys() {
         #expect(HistoryPage.place(of: HistoryPage.key(of: "b", 127))?.number == 127)
         for key in [
@@ -98,7 +98,7 @@ struct JournalTests {
     func orders() throws {
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "a", name: "web"), configuration: [], source: "/f",
-            folder: "/")
+            directory: "/")
         spec.compiled = WorkloadConfiguration(workload: spec.workload).encoded()
         let first = PlacementOrder(
             domain: nil, issuedAt: Self.begin, subject: .run(spec, isStopped: false, turn: 0))
@@ -108,7 +108,8 @@ struct JournalTests {
         }
         #expect(text(first.subject) == nil)
         #expect(text(.run(spec, isStopped: true, turn: 0)) == "stopped by ann (mesh apply)")
-        (spec.environment, spec.place.count) = (["KEY=hunter2"], .number(3))
+        spec.environment = ["KEY=hunter2"]
+        spec.placement.count = .number(3)
         #expect(
             text(.run(spec, isStopped: false, turn: 0))
                 == "changed by ann (mesh apply): instances 1 → 3, its variables")

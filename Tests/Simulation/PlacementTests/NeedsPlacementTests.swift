@@ -11,14 +11,16 @@ import Workloads
 struct NeedsPlacementTests {
     /// Two pages that need a database, which only `h1` may have.
     private func begin(seed: UInt64) throws -> (PlacementWorld, PlacedSpec, PlacedSpec) {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
         var database = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
-        (database.place.isExclusive, database.place.home) = (true, "h1")
+        database.placement.isExclusive = true
+        database.placement.home = "h1"
         var page = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-        page.place.count = .number(2)
+        page.placement.count = .number(2)
         page.needs = [Need(workload: database.workload, condition: .started)]
         return (world, database, page)
     }
@@ -66,7 +68,7 @@ struct NeedsPlacementTests {
             #expect(pages(world) == 2, "seed \(seed): \(world.shortcomings)")
             world.crash(1)
             var stopped = page
-            stopped.place.count = .number(0)
+            stopped.placement.count = .number(0)
             world.apply(stopped, on: 0)
             world.run(for: .seconds(4))
             world.apply(page, on: 0)

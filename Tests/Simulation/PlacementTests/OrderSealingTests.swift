@@ -72,14 +72,22 @@ private struct SealedDomain {
     func order() throws -> [UInt8] {
         let secret = "hunter2"
         var spec = WorkloadSpec(
-            workload: Self.name, configuration: Array(secret.utf8), source: "db.yaml", folder: secret)
-        (spec.environment, spec.surroundings, spec.labels) = ([secret], [secret], [secret])
-        (spec.compiled, spec.programs, spec.paths) = (Array(secret.utf8), [secret], [secret])
+            workload: Self.name, configuration: Array(secret.utf8), source: "db.yaml", directory: secret)
+        spec.environment = [secret]
+        spec.inheritedEnvironment = [secret]
+        spec.labels = [secret]
+        spec.compiled = Array(secret.utf8)
+        spec.programs = [secret]
+        spec.paths = [secret]
         spec.files = [CarriedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
         var (site, backup) = (try Site(parsing: "db.example.com"), BackupSettings())
         site.contents["key"] = secret
-        (backup.repository, backup.password, backup.before) = ("host:g", secret, secret)
-        (spec.place.sites, spec.place.data.backup, spec.place.count) = ([site], backup, .number(3))
+        backup.repository = "host:g"
+        backup.password = secret
+        backup.before = secret
+        spec.placement.sites = [site]
+        spec.placement.data.backup = backup
+        spec.placement.count = .number(3)
         return PlacementOrder(
             domain: bundle.id, issuedAt: JournalTests.begin, subject: .run(spec, isStopped: false, turn: 2)
         ).signed(by: Self.pair(2), certificate: try operatorCertificate())
@@ -96,12 +104,15 @@ private struct SealedDomain {
         return (value, read)
     }
 
-    /// The hosts that write it anew at a time.
-    mutating func repairers(_ order: [UInt8], after span: MonotonicTime.Span = .seconds(0)) -> [String] {
+    /// The hosts that write it again at a time.
+    mutating func repairers(_ order: [UInt8], after duration: MonotonicTime.Duration = .seconds(0))
+        -> [String]
+    {
         let living = Set(hosts.keys)
         return living.sorted().filter { host in
             hosts[host]?.repairs(
-                held: { _ in order }, precedes: { $0 < host && living.contains($0) }, at: Self.start + span)
+                held: { _ in order }, precedes: { $0 < host && living.contains($0) },
+                at: Self.start + duration)
                 == [Self.key]
         }
     }
@@ -120,9 +131,11 @@ extension [UInt8] {
         let (value, read) = try domain.write(order, on: "a")
         #expect(order.hasSecret && !value.hasSecret)
         #expect(read == ["a": order, "b": order, "g": value, "x": value])
-        let (whole, outline) = (try domain.trust.read(order), try domain.trust.read(value))
+        let whole = try domain.trust.read(order)
+        let outline = try domain.trust.read(value)
         #expect(outline.version == whole.version && outline.spec?.isOutline == true)
-        #expect(outline.spec?.place.count == .number(3) && outline.spec?.place.data.backup?.host == "g")
+        #expect(
+            outline.spec?.placement.count == .number(3) && outline.spec?.placement.data.backup?.host == "g")
         #expect(domain.repairers(order).isEmpty)
     }
 
@@ -166,9 +179,8 @@ extension [UInt8] {
     func earlier() throws {
         func isPlain(_ names: String, readsSealed: Bool = false, isAlive: Bool = true) throws -> Bool {
             var known = KnownHost(name: "o", issuerKeyID: [], at: JournalTests.begin)
-            (known.names, known.readsSealedOrders) = (
-                [try SealedDomain.pattern(names), .meshOwn], readsSealed
-            )
+            known.names = [try SealedDomain.pattern(names), .meshOwn]
+            known.readsSealedOrders = readsSealed
             var domain = try SealedDomain()
             let statuses = ["o", "made-up"].map {
                 (hostStatus: HostStatus(host: $0, begun: 1), isAlive: isAlive)
@@ -182,7 +194,7 @@ extension [UInt8] {
         #expect(try !isPlain("*/*", isAlive: false))
     }
 
-    @Test("a program's last words in a host's status open for the readers of its order alone")
+    @Test("a program's last output in a host's status open for the readers of its order alone")
     func statuses() throws {
         let domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
@@ -190,7 +202,8 @@ extension [UInt8] {
         status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("hunter2"))]
         var record = VolumeRecord(volumes: ["default/data"], epoch: 1)
         record.backups.trouble = "rest:https://ann:hunter2@example.com"
-        (status.details.volumeRecords, status.details.copiesVolumes) = ([record], true)
+        status.details.volumeRecords = [record]
+        status.details.copiesVolumes = true
         let bytes = try #require(domain.hosts["b"]).seal(status: status) { _ in SealedDomain.name }
         #expect(!bytes.hasSecret && domain.hosts["a"]?.open(status: bytes) == status)
         let seen = try #require(domain.hosts["g"]?.open(status: bytes))
@@ -200,7 +213,7 @@ extension [UInt8] {
     @Test("a salt changes the version, and is found again")
     func salt() {
         let plain = WorkloadSpec(
-            workload: SealedDomain.name, configuration: Array("mesh: 1\n".utf8), source: "", folder: "/")
+            workload: SealedDomain.name, configuration: Array("mesh: 1\n".utf8), source: "", directory: "/")
         var salted = plain
         salted.addSalt([UInt8](repeating: 7, count: 16))
         #expect(plain.saltLine.isEmpty && salted.configuration == plain.configuration + salted.saltLine)
@@ -214,7 +227,9 @@ extension [UInt8] {
         var domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
         status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("why"))]
-        let (keys, trust, record) = (try domain.keys("b", "default/*"), domain.trust, domain.records[0])
+        let keys = try domain.keys("b", "default/*")
+        let trust = domain.trust
+        let record = domain.records[0]
         let seeds: [[UInt8]] = [
             try domain.write(try domain.order(), on: "a").value, record.value,
             try #require(domain.hosts["a"]).seal(status: status) { _ in nil },

@@ -10,8 +10,9 @@ import Workloads
 @Suite("Placement: failures that others had")
 struct PlacementReportTests {
     private func world(_ hosts: Int, seed: UInt64 = 1) -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
         return world
@@ -20,8 +21,8 @@ struct PlacementReportTests {
     private func spec(_ name: String, version: UInt64 = 1, home: String = "") throws -> PlacedSpec {
         var spec = PlacedSpec(
             workload: try WorkloadName(namespace: "default", name: name), version: version)
-        spec.place.reserve.memory = 1 << 30
-        spec.place.home = home
+        spec.placement.reserve.memory = 1 << 30
+        spec.placement.home = home
         return spec
     }
 
@@ -33,7 +34,7 @@ struct PlacementReportTests {
     @Test("a hundred equal starts during a slow unpack are one process")
     func slowUnpack() throws {
         var world = world(5)
-        world.startSpan = .seconds(5)
+        world.startDuration = .seconds(5)
         for number in 0..<100 {
             world.apply(try spec("web"), on: number % 5)
             world.run(for: .milliseconds(20))
@@ -66,7 +67,7 @@ struct PlacementReportTests {
             // Nobody may have heard of it.
             let isKnown = world.hosts[1...].contains { !$0.specs.isEmpty }
             #expect(world.hosts.map(\.programs.count).reduce(0, +) == (isKnown ? 1 : 0), "\(delay) ms")
-            #expect(world.hosts[1...].allSatisfy { $0.placer.hostStatus.asks.isEmpty }, "\(delay) ms")
+            #expect(world.hosts[1...].allSatisfy { $0.placer.hostStatus.reservations.isEmpty }, "\(delay) ms")
         }
     }
 
@@ -106,7 +107,7 @@ struct PlacementReportTests {
         for endsFirst in [false, true] {
             var world = world(3)
             var spec = try spec("web")
-            spec.place.endsFirst = endsFirst
+            spec.placement.endsFirst = endsFirst
             world.apply(spec, on: 0)
             world.run(for: .seconds(1))
             spec.version = 2

@@ -9,9 +9,10 @@ import Workloads
 
 @Suite("Placement among hosts")
 struct PlacementWorldTests {
-    private func capacity(gibibytes: UInt64, processors: UInt64) -> PlaceSettings.Reserve {
-        var reserve = PlaceSettings.Reserve()
-        (reserve.memory, reserve.processors) = (gibibytes << 30, processors * 1_000)
+    private func capacity(gibibytes: UInt64, processors: UInt64) -> PlacementSettings.Reserve {
+        var reserve = PlacementSettings.Reserve()
+        reserve.memory = gibibytes << 30
+        reserve.processors = processors * 1_000
         return reserve
     }
 
@@ -25,8 +26,8 @@ struct PlacementWorldTests {
     private func spec(_ name: String, instances: UInt64 = 1, version: UInt64 = 1) throws -> PlacedSpec {
         var spec = PlacedSpec(
             workload: try WorkloadName(namespace: "default", name: name), version: version)
-        spec.place.count = .number(instances)
-        spec.place.reserve = capacity(gibibytes: 1, processors: 1)
+        spec.placement.count = .number(instances)
+        spec.placement.reserve = capacity(gibibytes: 1, processors: 1)
         return spec
     }
 
@@ -54,7 +55,7 @@ struct PlacementWorldTests {
     func many() throws {
         var world = world(150)
         world.run(for: .seconds(3))
-        #expect(world.hosts.allSatisfy { $0.placer.heartbeatSpan == .milliseconds(1_490) })
+        #expect(world.hosts.allSatisfy { $0.placer.heartbeatInterval == .milliseconds(1_490) })
         world.apply(try spec("web"), on: 0)
         world.run(for: .seconds(5))
         let index = try #require(world.hosts.firstIndex { !$0.programs.isEmpty })
@@ -140,7 +141,7 @@ struct PlacementWorldTests {
         world.run(for: .seconds(1))
         world.hosts[1].facts.duty = .cordoned
         world.hosts[2].facts.duty = .drained
-        world.startSpan = .seconds(2)
+        world.startDuration = .seconds(2)
         world.run(for: .milliseconds(1_900))
         #expect(world.hosts[2].programs.count == 1 && world.tally.ends == 0)
         world.run(for: .seconds(8))
@@ -165,7 +166,7 @@ struct PlacementWorldTests {
 
     @Test("random histories end with one of each in 20 s, and nothing reserved for nobody")
     func histories() throws {
-        var slowest = MonotonicTime.Span.milliseconds(0)
+        var slowest = MonotonicTime.Duration.milliseconds(0)
         for seed: UInt64 in 1...150 {
             let history = try PlacementHistory(seed: seed)
             let healed = try #require(

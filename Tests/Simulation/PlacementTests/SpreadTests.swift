@@ -9,14 +9,15 @@ import Workloads
 
 @Suite("Spreading work") struct SpreadTests {
     private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 64 << 30
+        capacity.processors = 64_000
         return PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
     }
 
     private func spec(_ name: String, _ count: UInt64) throws -> PlacedSpec {
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: name), version: 1)
-        spec.place.count = .number(count)
+        spec.placement.count = .number(count)
         return spec
     }
 
@@ -31,7 +32,7 @@ import Workloads
         for seed: UInt64 in 1...5 {
             var world = world(1, seed: seed)
             var state = try spec("store", 3)
-            state.place.endsFirst = true
+            state.placement.endsFirst = true
             for spec in [try spec("web", 6), try spec("api", 2), try spec("single", 1), state] {
                 world.apply(spec, on: 0)
             }

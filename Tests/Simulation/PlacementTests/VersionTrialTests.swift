@@ -9,21 +9,22 @@ import Workloads
 
 @Suite("Versions that have to show that they work")
 struct VersionTrialTests {
-    private static let lives: [MonotonicTime.Span] = [.milliseconds(0), .milliseconds(400), .seconds(4)]
+    private static let lives: [MonotonicTime.Duration] = [.milliseconds(0), .milliseconds(400), .seconds(4)]
 
     private func world(_ hosts: Int, seed: UInt64 = 1, gibibytes: UInt64 = 64) -> PlacementWorld {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (gibibytes << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = gibibytes << 30
+        capacity.processors = 64_000
         var world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
-        world.provingSpan = .seconds(5)
+        world.provingDuration = .seconds(5)
         world.run(for: .seconds(1))
         return world
     }
 
-    private func spec(_ count: PlaceSettings.Count = .number(1)) throws -> PlacedSpec {
+    private func spec(_ count: PlacementSettings.Count = .number(1)) throws -> PlacedSpec {
         var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-        spec.place.count = count
-        spec.place.reserve.memory = 1 << 30
+        spec.placement.count = count
+        spec.placement.reserve.memory = 1 << 30
         return spec
     }
 
@@ -44,7 +45,7 @@ struct VersionTrialTests {
     }
 
     @Test("a version that fails takes one instance, and its successor heals all", arguments: lives)
-    func instances(_ life: MonotonicTime.Span) throws {
+    func instances(_ life: MonotonicTime.Duration) throws {
         for (hosts, count) in [(3, 2), (2, 2), (1, 2), (3, 5), (5, 3)] {
             var world = world(hosts, seed: UInt64(hosts * 10 + count))
             world.brokenVersions[2] = life
@@ -65,7 +66,7 @@ struct VersionTrialTests {
     }
 
     @Test("a single instance goes on until the new one has shown elsewhere that it works", arguments: lives)
-    func single(_ life: MonotonicTime.Span) throws {
+    func single(_ life: MonotonicTime.Duration) throws {
         var world = world(3)
         world.brokenVersions[2] = life
         var spec = try spec()
@@ -90,7 +91,7 @@ struct VersionTrialTests {
     }
 
     @Test("where each host has one, they change one host after the other", arguments: lives)
-    func eachHost(_ life: MonotonicTime.Span) throws {
+    func eachHost(_ life: MonotonicTime.Duration) throws {
         var world = world(4)
         world.brokenVersions[2] = life
         var spec = try spec(.eachHost)

@@ -35,11 +35,13 @@ import Workloads
     /// - Returns: how long that took; nil where it was refused or cut.
     private static func call(
         _ world: World, _ client: Int, _ address: IPAddress, port: ServicePort = port
-    ) -> MonotonicTime.Span? {
+    ) -> MonotonicTime.Duration? {
         func count(_ event: FlowRecord.Event) -> Int {
             world.sidecars[client].records.count { $0.event == event }
         }
-        let (start, opened, refused) = (world.now.monotonic, count(.open), count(.refused))
+        let start = world.now.monotonic
+        let opened = count(.open)
+        let refused = count(.refused)
         guard world.connect(client, to: Endpoint(address, port.port)) != nil else { return nil }
         while count(.open) == opened, count(.refused) == refused, world.now.monotonic - start < .seconds(40) {
             world.run(for: .milliseconds(1))
@@ -72,9 +74,9 @@ import Workloads
         world.hung.insert(used)
         var slow = 0
         for number in 0..<40 {
-            let span = try #require(Self.call(world, client, address), "call \(number)")
-            #expect(span < .milliseconds(1_100), "call \(number)")
-            if span >= .milliseconds(50) { slow += 1 }
+            let duration = try #require(Self.call(world, client, address), "call \(number)")
+            #expect(duration < .milliseconds(1_100), "call \(number)")
+            if duration >= .milliseconds(50) { slow += 1 }
             world.run(for: .seconds(1))
         }
         #expect(slow == 1)
@@ -98,8 +100,8 @@ import Workloads
         let address = try Self.resolve(world, client)
         for number in 0..<60 {
             if number == 10 { tools.append(world.launch(Self.web(), isStarting: true)) }
-            let span = try #require(Self.call(world, client, address), "call \(number)")
-            #expect(span < .milliseconds(50), "call \(number)")
+            let duration = try #require(Self.call(world, client, address), "call \(number)")
+            #expect(duration < .milliseconds(50), "call \(number)")
             world.run(for: .milliseconds(200))
         }
         #expect(tools.allSatisfy { world.sidecars[$0].bytesReceived == 0 })
@@ -208,7 +210,7 @@ import Workloads
         #expect(try Self.calls(10, world, client, instances, address) == [0, 0, 0, 10])
         let known = try #require(world.sidecars[client].core.status.calls.first).instances
         #expect(
-            Set(known.map { "\($0.host ?? "-") \($0.zone?.name ?? "-") \($0.nearness)" })
+            Set(known.map { "\($0.host ?? "-") \($0.zone?.name ?? "-") \($0.locality)" })
                 == ["far west elsewhere", "old - elsewhere", "near east zone", "own east host"])
         world.kill(instances.removeLast())
         #expect(try Self.calls(10, world, client, instances, address) == [0, 0, 10])

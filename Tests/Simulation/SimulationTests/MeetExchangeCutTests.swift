@@ -48,15 +48,15 @@ import Workloads
         #expect(world.violations.isEmpty)
     }
 
-    @Test("a stranger gets no listener, and one record of it at each end", arguments: Seeds.through(20))
-    func stranger(seed: UInt64) throws {
+    @Test("an outsider gets no listener, and one record of it at each end", arguments: Seeds.through(20))
+    func outsider(seed: UInt64) throws {
         let world = World(seed: seed)
         let web = world.launch(Self.server())
-        let stranger = world.launch(Self.client("stranger"))
-        #expect(try Self.dial(world, stranger) == nil)
+        let outsider = world.launch(Self.client("stranger"))
+        #expect(try Self.dial(world, outsider) == nil)
         world.run(for: .seconds(1))
         #expect(world.sidecars[web].bytesReceived == 0)
-        for index in [web, stranger] {
+        for index in [web, outsider] {
             let denied = world.sidecars[index].records.filter { $0.event == .denied }
             #expect(denied.count == 1)
             #expect(denied.first?.rule == "no rule in accepts")

@@ -10,20 +10,20 @@ struct MeetingWorldTests {
         arguments: Seeds.through(30))
     func heals(seed: UInt64) throws {
         var history = try MeetingHistory(seed: seed)
-        let span = history.heal(within: .seconds(240))
-        #expect(span != nil, "\(history.world.shortcomings) after \(history.steps)")
+        let duration = history.heal(within: .seconds(240))
+        #expect(duration != nil, "\(history.world.shortcomings) after \(history.steps)")
     }
 
     @Test("hosts that have all moved need multicast to find each other, and a while once there is some")
-    func greetings() throws {
+    func lanAnnouncements() throws {
         var world = MeetingWorld(hosts: 3, seed: 1)
         world.run(for: .seconds(5))
         #expect(world.shortcomings == [])
-        world.passesGreetings = false
+        world.passesMulticast = false
         for index in world.nodes.indices { world.move(index) }
         world.run(for: .seconds(600))
         #expect(world.shortcomings.count == 6)
-        world.passesGreetings = true
+        world.passesMulticast = true
         world.run(for: .seconds(70))
         #expect(world.shortcomings == [])
     }

@@ -3,7 +3,7 @@ import Primitives
 import Simulator
 import Testing
 
-@Suite("News among many nodes that have few neighbours")
+@Suite("Updates among many nodes that have few neighbours")
 struct OverlayWorldTests {
     @Test("reaches all, also after a third has vanished, and loads nobody much")
     func reaches() {
@@ -24,8 +24,10 @@ struct OverlayWorldTests {
     )
     func hostile() {
         var settings = OverlaySettings(nodes: 200)
-        (settings.hostilePerMille, settings.othersPerMille) = (200, 100)
-        (settings.formerPerMille, settings.laterPerMille) = (100, 300)
+        settings.hostilePerMille = 200
+        settings.othersPerMille = 100
+        settings.formerPerMille = 100
+        settings.laterPerMille = 300
         var world = OverlayWorld(settings)
         world.form()
         for subject in 0..<settings.subjects { world.publish(subject, by: world.someone(), isEnd: true) }
@@ -106,7 +108,7 @@ struct OverlayWorldTests {
         var world = MeetingWorld(hosts: 25, seed: 2)
         let name = try WorkloadName(namespace: "default", name: "w")
         let hostile: [MeetingConduct] = [.drops, .delays, .replays, .forges, .forges]
-        for (place, conduct) in hostile.enumerated() { world.turn(5 * place + 4, conduct, lyingAbout: name) }
+        for (index, conduct) in hostile.enumerated() { world.turn(5 * index + 4, conduct, lyingAbout: name) }
         world.run(for: .seconds(20))
         for index in world.nodes.indices where index % 5 != 4 { world.subscribe(index, to: name) }
         for index in 0..<5 { world.run(name, on: index * 5) }

@@ -44,10 +44,10 @@ import Workloads
         }
 
         /// Whether the program gets its connection; nil while it waits.
-        func dial(for span: MonotonicTime.Span) -> Bool? {
+        func dial(for duration: MonotonicTime.Duration) -> Bool? {
             let outcome = Outcome()
             world.dial(client, to: Endpoint(address, port.port)) { outcome.isConnected = $0 != nil }
-            world.run(for: span)
+            world.run(for: duration)
             return outcome.isConnected
         }
     }
@@ -92,7 +92,7 @@ import Workloads
     }
 
     @Test(
-        "a callee that says nothing holds nobody for good, nor does one that is gone",
+        "a callee that says nothing holds nobody indefinitely, nor does one that is gone",
         arguments: Seeds.through(20))
     func silent(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false)

@@ -10,7 +10,7 @@ import Testing
 
     /// A world with a flow from `client` (1) to `web` (0).
     private static func world(
-        seed: UInt64, lifetime: MonotonicTime.Span
+        seed: UInt64, lifetime: MonotonicTime.Duration
     ) throws -> World {
         let world = World(seed: seed)
         _ = world.launch(Meet.server(), lifetime: lifetime)
@@ -56,7 +56,7 @@ import Testing
         let world = try Self.world(seed: seed, lifetime: .seconds(100))
         world.isIssuerDown = true
         let end = try #require(world.sidecars[1].credential?.certificate.notAfter)
-        func left() -> MonotonicTime.Span { world.now.wall.span(until: end) }
+        func left() -> MonotonicTime.Duration { world.now.wall.duration(until: end) }
         world.run(for: left() - .seconds(35))
         #expect(!world.sidecars[1].warnings.contains { $0.contains("66 % of its life") })
         world.run(for: .seconds(2))
@@ -133,6 +133,6 @@ import Testing
     }
 }
 
-private func - (one: MonotonicTime.Span, other: MonotonicTime.Span) -> MonotonicTime.Span {
-    MonotonicTime.Span(nanoseconds: one.nanoseconds - min(one.nanoseconds, other.nanoseconds))
+private func - (one: MonotonicTime.Duration, other: MonotonicTime.Duration) -> MonotonicTime.Duration {
+    MonotonicTime.Duration(nanoseconds: one.nanoseconds - min(one.nanoseconds, other.nanoseconds))
 }

@@ -66,10 +66,10 @@ import Workloads
         let world = World(seed: 5)
         var living = (0..<18).map { _ in world.launch(Self.configuration("kv")) }
         world.run(for: .seconds(5))
-        for place in 0..<6 {
-            world.reset(living[place])
+        for index in 0..<6 {
+            world.reset(living[index])
             world.run(for: .seconds(2))
-            living[place] = world.launch(Self.configuration("kv"))
+            living[index] = world.launch(Self.configuration("kv"))
             world.run(for: .seconds(1))
         }
         world.run(for: .seconds(5))
@@ -81,9 +81,8 @@ import Workloads
     @Test("a replica that vanishes time and again takes nobody's place, and is dialled ever more seldom")
     func vanishing() {
         let world = World(seed: 3)
-        let (first, second) = (
-            world.launch(Self.configuration("kv")), world.launch(Self.configuration("kv"))
-        )
+        let first = world.launch(Self.configuration("kv"))
+        let second = world.launch(Self.configuration("kv"))
         var third = world.launch(Self.configuration("kv"))
         // Room for those that are there, and for two that aren't any more.
         world.sidecars[second].core.limitReplicas(peers: 2, known: 4)
@@ -127,7 +126,7 @@ import Workloads
     }
 
     @Test("another workload's replica is never reached, and is offered nothing")
-    func strangers() {
+    func outsiders() {
         let world = World(seed: 1)
         let kv = world.launch(Self.configuration("kv"))
         let other = world.launch(Self.configuration("other"))
@@ -181,7 +180,8 @@ import Workloads
         var stateless = Self.configuration("plain")
         stateless.consistency = .none
         let plain = world.launch(stateless)
-        let (yes, no) = (world.ask(kv, "state.mesh"), world.ask(plain, "state.mesh"))
+        let yes = world.ask(kv, "state.mesh")
+        let no = world.ask(plain, "state.mesh")
         world.run(for: .seconds(1))
         #expect(world.sidecars[kv].answers[yes] == .address(MeshRange.original.state.address))
         #expect(world.sidecars[plain].answers[no] == .nameError)

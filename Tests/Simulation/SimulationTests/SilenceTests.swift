@@ -45,8 +45,8 @@ import Workloads
         func move(_ index: Int, to last: UInt32) { Pair.move(index, to: last, in: world) }
 
         private static func move(_ index: Int, to last: UInt32, in world: World) {
-            let place = Endpoint(IPAddress(v4: 0x0A00_0000 + last), UInt16(7000 + index))
-            world.hand(.listening([place]), to: index)
+            let endpoint = Endpoint(IPAddress(v4: 0x0A00_0000 + last), UInt16(7000 + index))
+            world.hand(.listening([endpoint]), to: index)
         }
 
         func count(_ event: FlowRecord.Event) -> Int {
@@ -54,22 +54,23 @@ import Workloads
         }
 
         /// How long the callee's program takes to get it; nil where it never does.
-        func call(within span: MonotonicTime.Span) -> MonotonicTime.Span? {
-            let (start, opened) = (world.now.monotonic, count(.open))
+        func call(within duration: MonotonicTime.Duration) -> MonotonicTime.Duration? {
+            let start = world.now.monotonic
+            let opened = count(.open)
             guard world.connect(client, to: destination) != nil else { return nil }
-            while count(.open) == opened, world.now.monotonic - start < span {
+            while count(.open) == opened, world.now.monotonic - start < duration {
                 world.run(for: .milliseconds(5))
             }
             return count(.open) > opened ? world.now.monotonic - start : nil
         }
 
         /// Whether a program that tries again and again gets through by then.
-        func isBack(within span: MonotonicTime.Span) -> Bool {
+        func isBack(within duration: MonotonicTime.Duration) -> Bool {
             let start = world.now.monotonic
             while call(within: .milliseconds(500)) == nil {
-                guard world.now.monotonic - start < span else { return false }
+                guard world.now.monotonic - start < duration else { return false }
             }
-            return world.now.monotonic - start < span
+            return world.now.monotonic - start < duration
         }
     }
 

@@ -46,7 +46,7 @@ import Workloads
         let queries = [world.ask(sidecars[0], "right.mesh"), world.ask(sidecars[1], "left.mesh")]
         var flows: [Int: FlowHandle] = [:]
         for _ in 0..<2_000 where flows.count < 2 {
-            world.run(for: MonotonicTime.Span(nanoseconds: 50_000))
+            world.run(for: MonotonicTime.Duration(nanoseconds: 50_000))
             for (index, query) in zip(sidecars, queries) where flows[index] == nil {
                 guard case .address(let address)? = world.sidecars[index].answers[query] else { continue }
                 let flow: FlowHandle = try #require(world.connect(index, to: Endpoint(address, 8080)))

@@ -5,7 +5,7 @@
 ///
 ///   The search of Wing and Gong (1993) as Lowe has made it fast (2017): calls and ends stand in one list, in the order of
 ///   time. An operation that was called before the first end may come next. Where its answer fits the state it is lifted
-///   out and the search begins anew at the front; where an end is met whose operation hasn't been placed, the last
+///   out and the search begins again at the front; where an end is met whose operation hasn't been placed, the last
 ///   choice was wrong. A set of operations with a state that was reached before isn't tried again.
 package struct Linearizability<State: Hashable, Action> {
     package struct Operation {
@@ -81,11 +81,11 @@ private struct CallList {
     /// The node of an operation's end.
     private var end: [Int]
 
-    init(_ spans: [(call: Int, end: Int)]) {
+    init(_ durations: [(call: Int, end: Int)]) {
         var moments: [(time: Int, isEnd: Bool, operation: Int)] = []
-        for (index, span) in spans.enumerated() {
-            moments.append((span.call, false, index))
-            moments.append((span.end, true, index))
+        for (index, duration) in durations.enumerated() {
+            moments.append((duration.call, false, index))
+            moments.append((duration.end, true, index))
         }
         moments.sort { ($0.time, $0.isEnd ? 1 : 0, $0.operation) < ($1.time, $1.isEnd ? 1 : 0, $1.operation) }
         let count = moments.count + 1
@@ -93,7 +93,7 @@ private struct CallList {
         previous = (0..<count).map { ($0 + count - 1) % count }
         operation = [-1] + moments.map(\.operation)
         isCall = [false] + moments.map { !$0.isEnd }
-        end = Array(repeating: 0, count: spans.count)
+        end = Array(repeating: 0, count: durations.count)
         for (index, moment) in moments.enumerated() where moment.isEnd { end[moment.operation] = index + 1 }
     }
 

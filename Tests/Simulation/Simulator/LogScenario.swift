@@ -75,7 +75,7 @@ package struct LogScenario: CustomStringConvertible {
         package var violation: String?
         package var hash: UInt64
         package var recovered: Int
-        package var simulated: MonotonicTime.Span
+        package var simulated: MonotonicTime.Duration
     }
 
     /// The same scenario with the steps alone that its failure needs.
@@ -141,7 +141,7 @@ package struct LogScenario: CustomStringConvertible {
             case .close:
                 log.close()
                 log.settle()
-                // A full disk keeps it from closing, and the process doesn't wait for ever.
+                // A full disk keeps it from closing, and the process doesn't wait indefinitely.
                 log.restart()
             case .failSync:
                 log.disk.failingSyncs = 1

@@ -36,7 +36,7 @@ package struct SimulatedClock {
     package func time(of deadline: MonotonicTime, after now: MonotonicTime) -> MonotonicTime {
         let ahead = (deadline - self.now(at: now).monotonic).nanoseconds
         let slack = ahead / 1_000_000 * UInt64(abs(drift) + 1) + 2_000
-        return now + MonotonicTime.Span(nanoseconds: drift >= 0 && ahead == 0 ? 0 : ahead &+ slack)
+        return now + MonotonicTime.Duration(nanoseconds: drift >= 0 && ahead == 0 ? 0 : ahead &+ slack)
     }
 
     package mutating func step(by milliseconds: Int64) { offset += milliseconds }

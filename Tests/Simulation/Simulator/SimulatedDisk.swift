@@ -1,11 +1,11 @@
 import Primitives
 import ReplicatedState
 
-/// One folder on a disk that forgets what wasn't synced.
+/// One directory on a disk that forgets what wasn't synced.
 ///
 /// What reads see is the kernel's view; what a power failure leaves is the platter's: each sector of a write
 /// that wasn't synced is there, isn't, or is torn; names follow in the order in which they were changed, up
-/// to some point after the folder's last sync. A process that is killed loses neither.
+/// to some point after the directory's last sync. A process that is killed loses neither.
 package struct SimulatedDisk {
     private struct Node {
         var seen: [UInt8] = []
@@ -85,7 +85,7 @@ package struct SimulatedDisk {
             namings.append(.move(from: from, to: to))
         case .remove(let file):
             if names.removeValue(forKey: file) != nil { namings.append(.remove(file)) }
-        case .syncFolder:
+        case .syncDirectory:
             try failSync("the folder")
             if ignoresSyncs { break }
             durableNames = names

@@ -12,10 +12,10 @@ package struct SimulatedDiskQueue {
     package init() {}
 
     /// What `next` takes.
-    package var span: MonotonicTime.Span {
+    package var duration: MonotonicTime.Duration {
         switch next {
-        case .sync, .syncFolder: MonotonicTime.Span(nanoseconds: 1_000_000)
-        default: MonotonicTime.Span(nanoseconds: 30_000)
+        case .sync, .syncDirectory: MonotonicTime.Duration(nanoseconds: 1_000_000)
+        default: MonotonicTime.Duration(nanoseconds: 30_000)
         }
     }
 
@@ -29,7 +29,10 @@ package struct SimulatedDiskQueue {
     package mutating func add(_ job: DiskJob) { jobs.append(job) }
 
     /// As the process ends: what was asked of the disk and isn't done won't be.
-    package mutating func forget() { (jobs, answers) = ([], []) }
+    package mutating func forget() {
+        jobs = []
+        answers = []
+    }
 
     /// Performs one operation of the first job; nil once there is none. Behind a job's last operation, and
     /// where one fails, comes its outcome.

@@ -70,7 +70,8 @@ package struct SimulatedDomain {
     package mutating func removeRoot() {
         guard let key = nextRootKey else { return }
         bundle = try! bundle.following(roots: bundle.roots.filter { $0.signingKey == key.publicKey })
-        (rootKey, nextRootKey) = (key, nil)
+        rootKey = key
+        nextRootKey = nil
     }
 
     /// A policy, signed with a key that the root certifies.
@@ -97,7 +98,7 @@ package struct SimulatedDomain {
 
     /// A fresh key and a leaf that names it.
     package mutating func credential(
-        for workload: WorkloadName, instance: InstanceID, lifetime: MonotonicTime.Span,
+        for workload: WorkloadName, instance: InstanceID, lifetime: MonotonicTime.Duration,
         replicates: Bool = false, host: String = firstHost, random: inout SeededRandom, at now: WallTime
     ) -> Credential {
         let staticKey = X25519KeyPair(secret: random.bytes(32))

@@ -132,8 +132,8 @@ package struct SimulatedLog {
     }
 
     /// Passes the time, and hands over the deadline if there is one by then.
-    package mutating func wait(_ span: MonotonicTime.Span) {
-        now = now + span
+    package mutating func wait(_ duration: MonotonicTime.Duration) {
+        now = now + duration
         if let deadline = log.nextDeadline, deadline <= now {
             hand { log, now, effects in log.handleDeadline(at: now, effects: &effects) }
         }
@@ -152,9 +152,16 @@ package struct SimulatedLog {
     }
 
     private mutating func start() {
-        (opening, refusal, crashReason, violation) = (nil, nil, nil, nil)
-        (isClosed, isFull) = (false, false)
-        (state, sequence, chunks, chunksDue) = (0, 0, [], nil)
+        opening = nil
+        refusal = nil
+        crashReason = nil
+        violation = nil
+        isClosed = false
+        isFull = false
+        state = 0
+        sequence = 0
+        chunks = []
+        chunksDue = nil
         hand { log, _, effects in log.open(effects: &effects) }
     }
 
@@ -170,7 +177,10 @@ package struct SimulatedLog {
         switch effect {
         case .perform(let job): queue.add(job)
         case .chunk(let bytes): chunks.append(bytes)
-        case .forget: (chunks, state, sequence) = ([], 0, 0)
+        case .forget:
+            chunks = []
+            state = 0
+            sequence = 0
         case .record(let sequence, _, let payload): replay(sequence, payload)
         case .opened(let opening): finishOpening(opening)
         case .refused(let refusal): self.refusal = refusal

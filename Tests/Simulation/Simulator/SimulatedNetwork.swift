@@ -12,8 +12,8 @@ package struct SimulatedNetwork {
         }
     }
 
-    package var delayMinimum = MonotonicTime.Span(nanoseconds: 50_000)
-    package var delaySpread = MonotonicTime.Span(nanoseconds: 2_000_000)
+    package var delayMinimum = MonotonicTime.Duration(nanoseconds: 50_000)
+    package var delaySpread = MonotonicTime.Duration(nanoseconds: 2_000_000)
     /// Of a thousand messages.
     package var lossPerMille: UInt64 = 0
     package var duplicatesPerMille: UInt64 = 0
@@ -39,21 +39,21 @@ package struct SimulatedNetwork {
 
     package func isOpen(_ route: Route) -> Bool { !blocked.contains(route) }
 
-    package func delay(_ random: inout SeededRandom) -> MonotonicTime.Span {
-        delayMinimum + MonotonicTime.Span(nanoseconds: random.next() % delaySpread.nanoseconds)
+    package func delay(_ random: inout SeededRandom) -> MonotonicTime.Duration {
+        delayMinimum + MonotonicTime.Duration(nanoseconds: random.next() % delaySpread.nanoseconds)
     }
 
     /// When each copy of a message arrives; empty where it is lost.
-    package func deliveries(_ route: Route, _ random: inout SeededRandom) -> [MonotonicTime.Span] {
+    package func deliveries(_ route: Route, _ random: inout SeededRandom) -> [MonotonicTime.Duration] {
         guard isOpen(route), !random.chance(perMille: lossPerMille) else { return [] }
-        var spans = [span(route, &random)]
+        var durations = [duration(route, &random)]
         if duplicatesPerMille > 0, random.chance(perMille: duplicatesPerMille) {
-            spans.append(span(route, &random))
+            durations.append(duration(route, &random))
         }
-        return spans
+        return durations
     }
 
-    private func span(_ route: Route, _ random: inout SeededRandom) -> MonotonicTime.Span {
+    private func duration(_ route: Route, _ random: inout SeededRandom) -> MonotonicTime.Duration {
         let isLate = latePerMille > 0 && random.chance(perMille: latePerMille)
         let factor = isLate ? 1 + random.next() % 100 : 1
         return delay(&random) * factor * (slow.contains(route) ? 50 : 1)

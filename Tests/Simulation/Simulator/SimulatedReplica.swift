@@ -57,9 +57,14 @@ package final class SimulatedReplica {
     package func restart(as id: InstanceID? = nil) {
         queue.forget()
         self.id = id ?? self.id
-        (replies, outbox, jobs) = ([:], [], [])
-        (isReady, failure, isClosed) = (false, nil, false)
-        (effectsLeft, isDead) = (nil, false)
+        replies = [:]
+        outbox = []
+        jobs = []
+        isReady = false
+        failure = nil
+        isClosed = false
+        effectsLeft = nil
+        isDead = false
         replica = StateReplica(settings, at: now)
         turn { $0.open(at: $1, effects: &$2) }
     }
@@ -73,7 +78,8 @@ package final class SimulatedReplica {
     package func kill() {
         isDead = true
         queue.forget()
-        (replies, jobs) = ([:], [])
+        replies = [:]
+        jobs = []
     }
 
     /// False: the process has ended, or ends here.
@@ -161,9 +167,9 @@ package final class SimulatedReplica {
     /// What time has made due.
     package func wake() { turn { _, _, _ in } }
 
-    package func pass(_ span: MonotonicTime.Span) {
-        now.monotonic = now.monotonic + span
-        now.wall.milliseconds += Int64(span.nanoseconds / 1_000_000)
+    package func pass(_ duration: MonotonicTime.Duration) {
+        now.monotonic = now.monotonic + duration
+        now.wall.milliseconds += Int64(duration.nanoseconds / 1_000_000)
         wake()
     }
 

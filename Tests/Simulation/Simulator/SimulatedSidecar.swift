@@ -10,7 +10,7 @@ package final class SimulatedSidecar {
     package let index: Int
     package var core: SidecarCore
     package let instance: InstanceID
-    package let lifetime: MonotonicTime.Span
+    package let lifetime: MonotonicTime.Duration
     package let host: String
     package var credential: Credential?
     /// Older ones, until their leaf ends.
@@ -30,7 +30,7 @@ package final class SimulatedSidecar {
     /// Its state is there, and can be told of others.
     package internal(set) var hasState = false
     /// How long after it was wanted that is so.
-    var stateDelay = MonotonicTime.Span.seconds(0)
+    var stateDelay = MonotonicTime.Duration.seconds(0)
     /// Replicas of its state that it can speak to, and what they said.
     package var replicas: Set<InstanceID> = []
     package var stateMessages: [(from: InstanceID, message: [UInt8])] = []
@@ -48,11 +48,13 @@ package final class SimulatedSidecar {
     var lastStream: UInt32 = 0
 
     init(
-        index: Int, core: SidecarCore, instance: InstanceID, lifetime: MonotonicTime.Span, host: String
+        index: Int, core: SidecarCore, instance: InstanceID, lifetime: MonotonicTime.Duration, host: String
     ) {
-        (self.index, self.core, self.instance, self.lifetime, self.host) = (
-            index, core, instance, lifetime, host
-        )
+        self.index = index
+        self.core = core
+        self.instance = instance
+        self.lifetime = lifetime
+        self.host = host
     }
 
     func answers(to staticKey: X25519PublicKey, at now: WallTime) -> Bool {

@@ -35,10 +35,10 @@ extension World {
         }
     }
 
-    /// Whatever is sent on their present sessions arrives after `span` at the earliest.
-    package func stallPaths(between first: Int, and second: Int, for span: MonotonicTime.Span) {
+    /// Whatever is sent on their present sessions arrives after `duration` at the earliest.
+    package func stallPaths(between first: Int, and second: Int, for duration: MonotonicTime.Duration) {
         for (from, link) in links(between: first, and: second) {
-            sidecars[from].lastArrival[link] = now.monotonic + span
+            sidecars[from].lastArrival[link] = now.monotonic + duration
         }
     }
 

@@ -56,7 +56,7 @@ package final class World {
     private var subscribers: [TopicID: [Int]] = [:]
     private var certificates: [Int: [[UInt8]]] = [:]
 
-    package static let chunkInterval = MonotonicTime.Span.milliseconds(7)
+    package static let chunkInterval = MonotonicTime.Duration.milliseconds(7)
     package static let chunkBytes = 1_000
 
     package init(seed: UInt64) {
@@ -75,7 +75,7 @@ package final class World {
     ///   - zone: of its host.
     ///   - isScattered: its certificate, its node, its places and its state come by and by, in an order that the seed chooses.
     package func launch(
-        _ configuration: WorkloadConfiguration, lifetime: MonotonicTime.Span = Limits.leafLifetime,
+        _ configuration: WorkloadConfiguration, lifetime: MonotonicTime.Duration = Limits.leafLifetime,
         isStarting: Bool = false, host: String = SimulatedDomain.firstHost, zone: String? = nil,
         isScattered: Bool = false
     ) -> Int {
@@ -87,13 +87,13 @@ package final class World {
                 core: SidecarCore(
                     configuration: configuration, instance: instance, incarnation: 1, addresses: nil,
                     now: now), instance: instance, lifetime: lifetime, host: host))
-        let place = Endpoint(IPAddress(v4: 0x7F00_0001), UInt16(7000 + index))
+        let endpoint = Endpoint(IPAddress(v4: 0x7F00_0001), UInt16(7000 + index))
         if isScattered {
-            func chance() -> MonotonicTime.Span { .milliseconds(random.next() % 3_000) }
+            func chance() -> MonotonicTime.Duration { .milliseconds(random.next() % 3_000) }
             sidecars[index].stateDelay = chance()
             after(chance()) { $0.renew(index) }
             after(chance()) { $0.hand(.nodeConnected, to: index) }
-            after(chance()) { $0.hand(.listening([place]), to: index) }
+            after(chance()) { $0.hand(.listening([endpoint]), to: index) }
             return index
         }
         renew(index)
@@ -102,7 +102,7 @@ package final class World {
             for port in configuration.serves.sorted() { hand(.probed(port, isUp: false), to: index) }
         }
         hand(.nodeConnected, to: index)
-        hand(.listening([place], zone: zone.flatMap { Zone($0) }), to: index)
+        hand(.listening([endpoint], zone: zone.flatMap { Zone($0) }), to: index)
         return index
     }
 
@@ -126,12 +126,12 @@ package final class World {
 
     // MARK: Running
 
-    package func after(_ span: MonotonicTime.Span, _ action: @escaping (World) -> Void) {
-        queue.add(action, at: now.monotonic + span)
+    package func after(_ duration: MonotonicTime.Duration, _ action: @escaping (World) -> Void) {
+        queue.add(action, at: now.monotonic + duration)
     }
 
-    package func run(for span: MonotonicTime.Span) {
-        let end = now.monotonic + span
+    package func run(for duration: MonotonicTime.Duration) {
+        let end = now.monotonic + duration
         while true {
             let event = queue.next
             let deadline = sidecars.indices.filter { !hung.contains($0) && !sidecars[$0].isDead }.compactMap {
@@ -189,7 +189,7 @@ package final class World {
         hand(.policy(domain.sign(document, at: now.wall).encoded), to: index)
     }
 
-    func delay() -> MonotonicTime.Span { network.delay(&random) }
+    func delay() -> MonotonicTime.Duration { network.delay(&random) }
 
     func note(_ index: Int, _ text: String) {
         trace.add("\(now.monotonic.nanoseconds) \(sidecars[index].core.configuration.workload): \(text)")
@@ -276,9 +276,9 @@ extension World {
     }
 
     /// What is said once has to be said to somebody.
-    private func expectState(of index: Int, for news: String) {
+    private func expectState(of index: Int, for updates: String) {
         guard !sidecars[index].hasState else { return }
-        violations.append("sidecar \(index) has no state yet that could hear this: \(news)")
+        violations.append("sidecar \(index) has no state yet that could hear this: \(updates)")
     }
 
     private func register(_ records: [[UInt8]], _ chain: [[UInt8]], of index: Int) {
@@ -308,7 +308,7 @@ extension World {
             !$0.isDead && $0.answers(to: target.staticKey, at: now.wall)
         }
         if let callee, hung.contains(callee) {
-            return after(Limits.handshakeSpan) {
+            return after(Limits.handshakeTimeout) {
                 $0.hand(.linkClosed(link, .sessionLost, detail: "no handshake"), to: index)
             }
         }
@@ -409,9 +409,9 @@ extension World {
     }
 
     /// Frames of one direction of a link keep their order.
-    private func arrival(of link: LinkID, from index: Int, _ end: LinkEnd) -> MonotonicTime.Span {
+    private func arrival(of link: LinkID, from index: Int, _ end: LinkEnd) -> MonotonicTime.Duration {
         let earliest = sidecars[index].lastArrival[link] ?? now.monotonic
-        let time = max(now.monotonic + delay(), earliest + MonotonicTime.Span(nanoseconds: 1))
+        let time = max(now.monotonic + delay(), earliest + MonotonicTime.Duration(nanoseconds: 1))
         sidecars[index].lastArrival[link] = time
         return time - now.monotonic
     }

@@ -9,9 +9,9 @@ import Workloads
         HostFacts(
             hostName: "box.example", userName: user == 0 ? "root" : "ann", userID: user,
             home: user == 0 ? "/root" : "/srv/ann", read: { files[$0].map { Array($0.utf8) } },
-            list: { folder in
-                files.keys.filter { $0.hasPrefix(folder + "/") }.map {
-                    String($0.dropFirst(folder.count + 1))
+            list: { directory in
+                files.keys.filter { $0.hasPrefix(directory + "/") }.map {
+                    String($0.dropFirst(directory.count + 1))
                 }
             })
     }
@@ -20,7 +20,7 @@ import Workloads
         _ service: String, unit: String = "demo.service", host: HostFacts = host()
     ) throws(FileNote) -> PlannedProgram {
         try ServiceReader.read(
-            "[Service]\n" + service, unit: unit, folder: "/etc/systemd/system", host: host,
+            "[Service]\n" + service, unit: unit, directory: "/etc/systemd/system", host: host,
             holder: ["hold", "--"])
     }
 
@@ -54,11 +54,11 @@ import Workloads
             ])
         #expect(program.preparation.laterSteps.map(\.words) == [["/bin/touch", "/run/demo/begun"]])
         #expect(program.environment.contains("NAME=y z") && program.notes.isEmpty)
-        #expect(program.restart == .onFailure && program.folder == "/")
+        #expect(program.restart == .onFailure && program.directory == "/")
         let literal = try ServiceReaderTests.read(
             "ExecStart=/bin/find -exec x {} \\; ';'\nTimeoutStopSec=4294967295h")
         #expect(literal.command == ["/bin/find", "-exec", "x", "{}", ";", ";"])
-        #expect(literal.patience == .seconds(365 * 86_400))
+        #expect(literal.timeout == .seconds(365 * 86_400))
         #expect(
             try ServiceReaderTests.read("ExecStart=/bin/a %i", unit: "a@b\\x2dc.service").command.last
                 == "b\\x2dc")
@@ -66,7 +66,7 @@ import Workloads
         #expect(try ServiceReaderTests.read("ExecStart=/bin/a\nType=oneshot").restart == .never)
     }
 
-    @Test("user, folders, limits, patience and restart come along")
+    @Test("user, directories, limits, timeout and restart come along")
     func surroundings() throws {
         let program = try ServiceReaderTests.read(
             """
@@ -82,7 +82,7 @@ import Workloads
             ExecStart=/usr/bin/redis-server
             """)
         #expect(program.user == "redis" && program.preparation.user == "redis")
-        #expect(program.preparation.folders == [.init(path: "/run/redis", mode: 0o2755)])
+        #expect(program.preparation.directories == [.init(path: "/run/redis", mode: 0o2755)])
         #expect(
             program.environment == [
                 "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -92,7 +92,7 @@ import Workloads
             program.preparation.limits == [
                 .init(resource: 4, soft: 1024, hard: .max), .init(resource: 7, soft: 65535, hard: 65535),
             ])
-        #expect(program.preparation.umask == 7 && program.patience == .seconds(90))
+        #expect(program.preparation.umask == 7 && program.timeout == .seconds(90))
         #expect(program.restart == .onFailure)
     }
 
@@ -158,7 +158,7 @@ import Workloads
         func read(_ text: String, _ name: String) throws -> PlannedProgram {
             #expect(ServiceReader.isOne(text))
             return try ServiceReader.read(
-                text, unit: name, folder: "/tmp", host: ServiceReaderTests.host(), holder: [])
+                text, unit: name, directory: "/tmp", host: ServiceReaderTests.host(), holder: [])
         }
         let clean = try read(text, "demo.service")
         #expect(clean.command == ["/bin/a", "-b", "c  d"])

@@ -39,7 +39,7 @@ import Testing
             do throws(FileNote) {
                 if ServiceReader.isOne(text) {
                     let program = try ServiceReader.read(
-                        text, unit: "demo@1.service", folder: "/tmp", host: ServiceReaderTests.host(),
+                        text, unit: "demo@1.service", directory: "/tmp", host: ServiceReaderTests.host(),
                         holder: ["hold", "--"])
                     precondition(
                         !program.command.isEmpty && program.notes.allSatisfy { $0.line <= lineCount })

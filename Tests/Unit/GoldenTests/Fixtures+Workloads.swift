@@ -40,8 +40,8 @@ extension Fixtures {
         }
     }
 
-    func placeSettings() throws -> [PlaceSettings] {
-        let short = with(PlaceSettings()) {
+    func placementSettings() throws -> [PlacementSettings] {
+        let short = with(PlacementSettings()) {
             $0.count = .eachHost
             $0.isExclusive = true
         }
@@ -53,7 +53,7 @@ extension Fixtures {
             $0.upAfter = nil
             $0.downAfter = .seconds(90)
         }
-        var full = PlaceSettings()
+        var full = PlacementSettings()
         full.count = .number(2)
         full.range = range
         full.budget = InstanceBudget(.number(1))
@@ -77,7 +77,7 @@ extension Fixtures {
         full.update = try schedules()[0]
         full.sites = [try Site(fields: [("name", "shop.example"), ("port", "80")])]
         full.sites[0].contents = ["trust": "root"]
-        return [PlaceSettings(), short, full]
+        return [PlacementSettings(), short, full]
     }
 
     func configurations() throws -> [WorkloadConfiguration] {
@@ -85,7 +85,7 @@ extension Fixtures {
             $0.name = "web:1"
             $0.entrypoint = ["init"]
             $0.environment = ["A=1"]
-            $0.folder = "/app"
+            $0.directory = "/app"
             $0.volumes = [Volume(.named("data"), at: "/data")]
             $0.devices = [try Device(parsing: "/dev/fuse")]
             $0.hostName = "www"
@@ -96,7 +96,7 @@ extension Fixtures {
         let programs = bareAndFull(WorkloadProgram(name: "main", command: ["serve"])) {
             $0.name = "side"
             $0.environment = ["B=2"]
-            $0.folder = "/side"
+            $0.directory = "/side"
             $0.restart = .never
             $0.image.name = "side:1"
             $0.user = .root
@@ -133,7 +133,7 @@ extension Fixtures {
             $0.records = .required
             $0.recordBound = RecordBound(bytes: 1 << 26, days: 7)
             $0.telemetry = try TelemetryEndpoint(parsing: "http://127.0.0.1:4318")
-            $0.log = OutputKeeping(bytes: 1 << 20, files: 2)
+            $0.log = OutputRetention(bytes: 1 << 20, files: 2)
             $0.health = checks[1]
             $0.restart = .never
             $0.needs = needs
@@ -141,7 +141,7 @@ extension Fixtures {
             $0.readiness = .healthy
             $0.image = image
             $0.names = [try ConfigurationGrammar.knownName("database=db", namespace: "shop")]
-            $0.place = try placeSettings()[1]
+            $0.placement = try placementSettings()[1]
             $0.limits.memory = 1 << 25
             $0.limits.processors = 1_500
             $0.limits.processes = 64
@@ -151,7 +151,7 @@ extension Fixtures {
     func specs() throws -> [WorkloadSpec] {
         let preparation = with(Preparation()) {
             $0.user = "www"
-            $0.folders = [.init(path: "/run/web", mode: 0o750)]
+            $0.directories = [.init(path: "/run/web", mode: 0o750)]
             $0.steps = [.init(words: ["before"], mayFail: true, isPrivileged: false)]
             $0.laterSteps = [.init(words: ["after"], mayFail: false, isPrivileged: true)]
             $0.limits = [.init(resource: 7, soft: 8, hard: 9)]
@@ -159,12 +159,13 @@ extension Fixtures {
             $0.nice = -5
         }
         let spec = WorkloadSpec(
-            workload: web, configuration: Array("workload: web\n".utf8), source: "shop.yaml", folder: "/srv")
+            workload: web, configuration: Array("workload: web\n".utf8), source: "shop.yaml",
+            directory: "/srv")
         return try bareAndFull(spec) {
             $0.environment = ["A=1"]
-            $0.surroundings = ["B=2"]
+            $0.inheritedEnvironment = ["B=2"]
             $0.restart = .never
-            $0.patience = .seconds(7)
+            $0.timeout = .seconds(7)
             $0.preparation = preparation
             $0.keepsLog = true
             $0.health = checks[0]
@@ -177,7 +178,7 @@ extension Fixtures {
                 ProgramChecks(program: "main", health: checks[0], readiness: nil),
                 ProgramChecks(program: "side", health: nil, readiness: checks[0]),
             ]
-            $0.place = try placeSettings()[2]
+            $0.placement = try placementSettings()[2]
             $0.volumes = ["data"]
             $0.programs = ["main"]
             $0.paths = ["/srv/p"]

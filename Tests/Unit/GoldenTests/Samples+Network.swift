@@ -18,7 +18,7 @@ extension Samples {
         let route = CallRoute(
             number: number, callee: given.instance, issuerKeyID: filled(2, 16), sealed: [3], hops: 1)
         let registration = NodeRegistration(
-            announcements: [[1]], leaf: [2], issuer: [3], tombstone: [4], instanceFolder: "/run/i",
+            announcements: [[1]], leaf: [2], issuer: [3], tombstone: [4], instanceDirectory: "/run/i",
             launcherProcessID: 5)
         let requests: [ClientMessage] = [
             .register(registration), .renew(registration), .subscribe(given.topic), .unsubscribe(given.topic),
@@ -28,7 +28,7 @@ extension Samples {
         ]
         try add("client-message", requests)
         let reach: [ReachMessage] = [
-            .request(route), .requested(sealed: [1], issuerKeyID: filled(2, 16), places: [given.endpoint]),
+            .request(route), .requested(sealed: [1], issuerKeyID: filled(2, 16), endpoints: [given.endpoint]),
             .relayMe(
                 [RelayedCallee(topic: given.topic, tagKey: filled(1), instance: given.instance)], isAll: true),
             .relays(true), .waits(number, for: given.instance), .fetch(number, at: [given.endpoint]),
@@ -39,7 +39,7 @@ extension Samples {
             .have([1]), .want([2]), .lack([3]), .slower, .sums(Array(0..<UInt64(Limits.inventoryParts))),
             .holds([4], parts: 5), .later(kind: 999),
         ]
-        try add("overlay-message", gossip.map(NodeMessage.news))
+        try add("overlay-message", gossip.map(NodeMessage.overlay))
         try add(
             "call-request",
             [
@@ -54,7 +54,9 @@ extension Samples {
             read: {
                 try CallRequest.opened($0, by: [given.staticKey], trusting: given.bundle, at: given.time).0
             })
-        let nodes = [Place(compact: [127, 0, 0, 1, 0, 80])!, Place(compact: filled(0, 15) + [1, 0, 81])!]
+        let nodes = [
+            DHTEndpoint(compact: [127, 0, 0, 1, 0, 80])!, DHTEndpoint(compact: filled(0, 15) + [1, 0, 81])!,
+        ]
         let key = DHTKey(filled(1, 20))!
         try add(
             "rendezvous-order",

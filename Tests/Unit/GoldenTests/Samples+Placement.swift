@@ -17,7 +17,8 @@ extension Fixtures {
 
     var rows: [ManagedWorkload] {
         let row = ManagedWorkload(
-            workload: web, source: "shop.yaml", state: .running, process: 1, span: .seconds(2), restarts: 3,
+            workload: web, source: "shop.yaml", state: .running, process: 1, duration: .seconds(2),
+            restarts: 3,
             lastEnd: "exit 1")
         return bareAndFull(row) {
             $0.health = .init(state: .unhealthy, reason: "slow")
@@ -40,7 +41,7 @@ extension Fixtures {
             $0.backups.trialTime = 5
             $0.backups.foundTime = 6
             $0.backups.startTime = 7
-            $0.backups.place = "/backups"
+            $0.backups.location = "/backups"
             $0.backups.repository = "ab12"
             $0.backups.isMade = true
             $0.backups.trouble = "locked"
@@ -65,7 +66,7 @@ extension Samples {
         let works = try bareAndFull(PlacedList.Work(given.web)) {
             $0.source = "shop.yaml"
             $0.version = 1
-            $0.place = try given.placeSettings()[2]
+            $0.placement = try given.placementSettings()[2]
             $0.needs = given.needs
             $0.volumes = ["data"]
         }
@@ -131,7 +132,7 @@ extension Samples {
         try add("lease-message", [message], item: \.item, read: LeaseMessage.init)
         let claims = bareAndFull(HostStatus.Assignment(epoch: 5, version: 6, standing: .starting)) {
             $0.isOnTrial = true
-            $0.statedSigns = InstanceSigns(rawValue: 3)
+            $0.statedSigns = InstanceFlags(rawValue: 3)
         }
         let causes: [Setback.Cause] = [
             .ended("e"), .unhealthy("u"), .overridden(by: "b"), .notUpdated("n"), .orphaned, .undone,
@@ -144,8 +145,8 @@ extension Samples {
             $0.capacity.processors = 4
             $0.labels = ["disk": "ssd"]
             $0.volumes = ["data", "logs"]
-            $0.claims = [Slot(given.web): claims[0], Slot(given.web, 1): claims[1]]
-            $0.asks = [Slot(given.database): .init(host: "b", epoch: 7)]
+            $0.assignments = [Slot(given.web): claims[0], Slot(given.web, 1): claims[1]]
+            $0.reservations = [Slot(given.database): .init(host: "b", epoch: 7)]
             $0.refusals = [given.web: .init(version: 8, reason: "no room")]
             $0.counts = [given.web: .init(number: 9, reason: "busy")]
             $0.setbacks = causes.map { Setback(given.web, version: 10, $0) }
@@ -178,7 +179,7 @@ extension Samples {
         )
         let incidents = bareAndFull(Incident(origin: "b", number: 1, trouble, since: given.time)) {
             $0.end = given.later
-            $0.doubtedLife = 2
+            $0.suspectedRunnerStart = 2
             $0.told = ["r": 3]
         }
         let receivers = bareAndFull(AlertReceiver(.mail, "smtp://mail.example")) {

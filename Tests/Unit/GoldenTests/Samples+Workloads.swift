@@ -15,7 +15,7 @@ extension Samples {
         try add(
             "spec-with-ignored-settings",
             [with(given.specs()[0]) { $0.ignoredSettings = [ConfigurationError("what", fix: "fix")] }])
-        try add("placement-settings", given.placeSettings(), item: \.item, read: PlaceSettings.init)
+        try add("placement-settings", given.placementSettings(), item: \.item, read: PlacementSettings.init)
         try add(
             "launch-flags", bareAndFull(LaunchFlags()) { $0.givesCommand = true },
             write: { $0.encoded(of: given.web) }, read: LaunchFlags.init(canonical:))
@@ -24,7 +24,7 @@ extension Samples {
             $0.command = ["serve"]
             $0.environment = ["A=1"]
             $0.user = "www"
-            $0.folder = "/app"
+            $0.directory = "/app"
             $0.volumes = ["/data"]
             $0.ports = ["80/tcp"]
             $0.stopSignal = "SIGINT"
@@ -42,7 +42,7 @@ extension Samples {
             $0.writableMounts = [.init("e", at: "f")]
             $0.links = [.init("g", at: "h")]
             $0.environment = ["A=1"]
-            $0.libraryFolders = ["/lib"]
+            $0.libraryDirectories = ["/lib"]
             $0.groups = [44]
             $0.notes = ["note"]
             $0.failure = "none"
@@ -55,8 +55,8 @@ extension Samples {
         let ports = try given.publications()
         let network = SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false)
         let start = SidecarStart(
-            configuration: [1], instance: given.instance, incarnation: 2, runtimeFolder: "/run",
-            stateFolder: "/var", configFolder: "/etc", executableDigest: nil, configurationPath: nil,
+            configuration: [1], instance: given.instance, incarnation: 2, runtimeDirectory: "/run",
+            stateDirectory: "/var", configDirectory: "/etc", executableDigest: nil, configurationPath: nil,
             joins: true, logsToStandardError: false, executable: "/bin/web")
         let starts = bareAndFull(start) {
             $0.executableDigest = filled(3)
@@ -94,7 +94,7 @@ extension Samples {
             ], write: { $0.encoded() }, read: InitOrder.init)
         let orders = bareAndFull(ProgramOrder(words: [[1]])) {
             $0.environment = [[2]]
-            $0.folder = [3]
+            $0.directory = [3]
             $0.hasTerminal = true
             $0.probe = ServiceProbe(port: 80, path: nil)
             $0.program = "main"
@@ -106,11 +106,11 @@ extension Samples {
         try add(
             "program-report",
             [ProgramReport.notStarted(what: "what", fix: "fix", exitCode: 127), .ended(waitStatus: 256)])
-        let standing = ProgramStanding(
+        let standing = ProgramStatus(
             name: "main", isRunning: true, startsAgain: false, since: 1, restarts: 2, lastEnd: nil)
         try add(
-            "program-standings", [bareAndFull(standing) { $0.lastEnd = 256 }], write: ProgramStanding.encoded,
-            read: ProgramStanding.read)
+            "program-standings", [bareAndFull(standing) { $0.lastEnd = 256 }], write: ProgramStatus.encoded,
+            read: ProgramStatus.read)
     }
 }
 

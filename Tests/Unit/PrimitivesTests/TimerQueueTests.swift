@@ -10,7 +10,8 @@ struct TimerQueueTests {
         var queue = TimerQueue<Int, Int>()
         var table: [Int: Int] = [:]
         for _ in 0..<20_000 {
-            let (name, time) = (numbers.below(names), numbers.below(30))
+            let name = numbers.below(names)
+            let time = numbers.below(30)
             let earliest = table.values.min()
             switch numbers.below(8) {
             case 0: #expect(queue.next == earliest)

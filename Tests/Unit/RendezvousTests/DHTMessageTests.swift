@@ -6,7 +6,7 @@ import Testing
 
 @Suite("What nodes of the hash table say")
 struct DHTMessageTests {
-    private let here = Place(compact: [192, 0, 2, 7, 0x1C, 0xE8])!
+    private let here = DHTEndpoint(compact: [192, 0, 2, 7, 0x1C, 0xE8])!
     private static func key(_ text: String) -> DHTKey { DHTKey(Array(text.utf8))! }
     private let one = key("abcdefghij0123456789")
     private let two = key("mnopqrstuvwxyz123456")
@@ -33,14 +33,14 @@ struct DHTMessageTests {
 
     @Test("an answer comes back as it was, in both families")
     func answers() throws {
-        let six = try #require(Place(compact: [0x20, 1, 0xD, 0xB8] + [UInt8](repeating: 1, count: 14)))
-        for place in [here, six] {
+        let six = try #require(DHTEndpoint(compact: [0x20, 1, 0xD, 0xB8] + [UInt8](repeating: 1, count: 14)))
+        for endpoint in [here, six] {
             var answer = DHTMessage.Answer(one)
-            answer.nodes = [DHTContact(two, place)]
-            answer.peers = [place]
+            answer.nodes = [DHTContact(two, endpoint)]
+            answer.peers = [endpoint]
             answer.token = [1, 2]
             let message = DHTMessage([7], .answer(answer))
-            #expect(DHTMessage(message.encoded(to: place)) == message)
+            #expect(DHTMessage(message.encoded(to: endpoint)) == message)
         }
     }
 
@@ -60,18 +60,22 @@ struct DHTMessageTests {
             ([124, 31, 75, 21], 1, [0x5F, 0xBF, 0xBF]), ([21, 75, 31, 124], 86, [0x5A, 0x3C, 0xE9]),
             ([65, 23, 51, 170], 22, [0xA5, 0xD4, 0x32]),
         ] {
-            let place = try #require(Place(compact: address + [0, 80]))
+            let endpoint = try #require(DHTEndpoint(compact: address + [0, 80]))
             let bytes = prefix + [UInt8](repeating: 9, count: 16) + [chance]
-            #expect(try #require(DHTKey(bytes)).isBound(to: place))
-            #expect(!(try #require(DHTKey([bytes[0] ^ 1] + bytes.dropFirst())).isBound(to: place)))
-            #expect(DHTKey(at: place, using: &numbers).isBound(to: place))
+            #expect(try #require(DHTKey(bytes)).isBound(to: endpoint))
+            #expect(!(try #require(DHTKey([bytes[0] ^ 1] + bytes.dropFirst())).isBound(to: endpoint)))
+            #expect(DHTKey(at: endpoint, using: &numbers).isBound(to: endpoint))
         }
     }
 
     @Test("a node outside names nobody on this host's own networks")
     func named() throws {
-        func place(_ bytes: UInt8...) throws -> Place { try #require(Place(compact: bytes + [0, 80])) }
-        let (outside, near, own) = (try place(8, 8, 8, 8), try place(192, 168, 1, 2), try place(127, 0, 0, 1))
+        func place(_ bytes: UInt8...) throws -> DHTEndpoint {
+            try #require(DHTEndpoint(compact: bytes + [0, 80]))
+        }
+        let outside = try place(8, 8, 8, 8)
+        let near = try place(192, 168, 1, 2)
+        let own = try place(127, 0, 0, 1)
         #expect(outside.mayName(outside) && !outside.mayName(near) && !outside.mayName(own))
         #expect(near.mayName(outside) && near.mayName(near) && !near.mayName(own))
         #expect(own.mayName(outside) && own.mayName(near) && own.mayName(own))

@@ -10,11 +10,11 @@ import Testing
             "dht-message",
             { bytes in
                 guard let message = DHTMessage(bytes) else { return }
-                let place = Place(compact: [192, 0, 2, 7, 0, 80])!
-                _ = message.encoded(to: place)
+                let endpoint = DHTEndpoint(compact: [192, 0, 2, 7, 0, 80])!
+                _ = message.encoded(to: endpoint)
                 var numbers = SeededNumbers(state: 1)
                 var node = DHTNode(DHTKey(using: &numbers), serves: true, using: &numbers)
-                _ = node.receive(bytes, from: place, at: MonotonicTime(nanoseconds: 0), using: &numbers)
+                _ = node.receive(bytes, from: endpoint, at: MonotonicTime(nanoseconds: 0), using: &numbers)
             }
         ),
         (
@@ -33,22 +33,25 @@ import Testing
     @Test("no damage to a message ends the process that reads it", arguments: properties.map(\.name))
     func mutations(name: String) throws {
         var numbers = SeededNumbers(state: 3)
-        let (key, place) = (DHTKey(using: &numbers), Place(compact: [192, 0, 2, 7, 0, 80])!)
+        let key = DHTKey(using: &numbers)
+        let endpoint = DHTEndpoint(compact: [192, 0, 2, 7, 0, 80])!
         var answer = DHTMessage.Answer(key)
-        (answer.nodes, answer.peers, answer.token) = ([DHTContact(key, place)], [place], [1])
+        answer.nodes = [DHTContact(key, endpoint)]
+        answer.peers = [endpoint]
+        answer.token = [1]
         let contents: [DHTMessage.Content] = [
             .question(.announce(key, port: 7400, token: [1]), of: key, onlyAsks: true),
             .question(.peers(of: key), of: key, onlyAsks: false), .answer(answer), .refusal(code: 203),
         ]
         let seeds =
             name == "dht-message"
-            ? contents.map { DHTMessage([1, 2], $0).encoded(to: place) }
+            ? contents.map { DHTMessage([1, 2], $0).encoded(to: endpoint) }
             : [
                 RendezvousOrder.search(key, port: 7400).encoded(),
-                RendezvousOrder.begin(at: [place]).encoded(),
-                RendezvousReport.found([place], under: key).encoded(),
+                RendezvousOrder.begin(at: [endpoint]).encoded(),
+                RendezvousReport.found([endpoint], under: key).encoded(),
                 RendezvousReport.ended(key, DHTNode.Outcome(asked: 9)).encoded(),
-                RendezvousReport.knows([place], count: 3).encoded(),
+                RendezvousReport.knows([endpoint], count: 3).encoded(),
             ]
         try Mutations.check(name, of: Self.properties, from: seeds)
     }

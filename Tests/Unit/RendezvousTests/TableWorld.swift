@@ -9,43 +9,43 @@ struct TableWorld {
 
     struct Member {
         var node: DHTNode
-        var place: Place
+        var endpoint: DHTEndpoint
         var character = Character.honest
     }
 
     private struct Event {
         let time: MonotonicTime
-        let from: Place
-        let to: Place
+        let from: DHTEndpoint
+        let to: DHTEndpoint
         let datagram: [UInt8]
     }
 
     private(set) var members: [Member] = []
-    private var byPlace: [Place: Int] = [:]
+    private var byPlace: [DHTEndpoint: Int] = [:]
     private var events: [UInt64: [Event]] = [:]
     private var order: [UInt64] = []
     private(set) var now = MonotonicTime(nanoseconds: 0)
     var numbers: SeededNumbers
     /// In a thousand.
     var loss = 0
-    private(set) var found: [Int: [DHTKey: Set<Place>]] = [:]
+    private(set) var found: [Int: [DHTKey: Set<DHTEndpoint>]] = [:]
     private(set) var ended: [Int: [(key: DHTKey, outcome: DHTNode.Outcome, at: MonotonicTime)]] = [:]
     private(set) var sent: [Int: Int] = [:]
 
     init(seed: UInt64) { numbers = SeededNumbers(state: seed) }
 
-    static func place(_ number: Int, port: UInt16 = 6881) -> Place {
+    static func endpoint(_ number: Int, port: UInt16 = 6881) -> DHTEndpoint {
         // Public addresses, each in a network of its own.
-        Place(compact: [
+        DHTEndpoint(compact: [
             UInt8(11 + number / 250), UInt8(number % 250), 7, 9, UInt8(port >> 8), UInt8(port & 255),
         ])!
     }
 
     mutating func add(serves: Bool = true, _ character: Character = .honest) -> Int {
-        let place = TableWorld.place(members.count)
-        let node = DHTNode(DHTKey(at: place, using: &numbers), serves: serves, using: &numbers)
-        members.append(Member(node: node, place: place, character: character))
-        byPlace[place] = members.count - 1
+        let endpoint = TableWorld.endpoint(members.count)
+        let node = DHTNode(DHTKey(at: endpoint, using: &numbers), serves: serves, using: &numbers)
+        members.append(Member(node: node, endpoint: endpoint, character: character))
+        byPlace[endpoint] = members.count - 1
         return members.count - 1
     }
 
@@ -53,7 +53,7 @@ struct TableWorld {
     mutating func grow(to count: Int, _ characters: [Character] = [.honest]) {
         while members.count < count {
             let index = add(characters[members.count % characters.count])
-            members[index].node.begin(at: [members[0].place, members[index / 2].place])
+            members[index].node.begin(at: [members[0].endpoint, members[index / 2].endpoint])
             act(index) { $0.join(at: $1, using: &$2) }
             run(for: .milliseconds(200))
         }
@@ -71,16 +71,17 @@ struct TableWorld {
     private mutating func perform(_ index: Int, _ effects: [DHTNode.Effect]) {
         for effect in effects {
             switch effect {
-            case .send(let datagram, let place):
+            case .send(let datagram, let endpoint):
                 sent[index, default: 0] += 1
-                send(datagram, from: members[index].place, to: place)
-            case .found(let places, let key): found[index, default: [:]][key, default: []].formUnion(places)
+                send(datagram, from: members[index].endpoint, to: endpoint)
+            case .found(let endpoints, let key):
+                found[index, default: [:]][key, default: []].formUnion(endpoints)
             case .ended(let key, let outcome): ended[index, default: []].append((key, outcome, now))
             }
         }
     }
 
-    mutating func send(_ datagram: [UInt8], from: Place, to: Place) {
+    mutating func send(_ datagram: [UInt8], from: DHTEndpoint, to: DHTEndpoint) {
         guard numbers.below(1000) >= loss else { return }
         let millisecond = now.nanoseconds / 1_000_000 + 10 + UInt64(numbers.below(90))
         let event = Event(
@@ -88,8 +89,8 @@ struct TableWorld {
         events[millisecond, default: []].append(event)
     }
 
-    mutating func run(for span: MonotonicTime.Span) {
-        let end = now + span
+    mutating func run(for duration: MonotonicTime.Duration) {
+        let end = now + duration
         while now < end {
             now = now + .milliseconds(1)
             for event in events.removeValue(forKey: now.nanoseconds / 1_000_000) ?? [] { deliver(event) }
@@ -125,9 +126,10 @@ struct TableWorld {
                 near[19] = UInt8(numbers.below(256))
                 near[18] = UInt8(numbers.below(256))
                 answer.nodes.append(
-                    DHTContact(DHTKey(near)!, TableWorld.place(5_000 + numbers.below(40_000))))
+                    DHTContact(DHTKey(near)!, TableWorld.endpoint(5_000 + numbers.below(40_000))))
             }
-            answer.peers = (0..<100).map { _ in TableWorld.place(5_000 + numbers.below(40_000), port: 7400) }
+            answer.peers = (0..<100).map { _ in TableWorld.endpoint(5_000 + numbers.below(40_000), port: 7400)
+            }
             answer.token = [1]
         }
         send(
@@ -136,8 +138,8 @@ struct TableWorld {
     }
 
     mutating func move(_ index: Int) {
-        byPlace[members[index].place] = nil
-        members[index].place = TableWorld.place(2_000 + index)
-        byPlace[members[index].place] = index
+        byPlace[members[index].endpoint] = nil
+        members[index].endpoint = TableWorld.endpoint(2_000 + index)
+        byPlace[members[index].endpoint] = index
     }
 }

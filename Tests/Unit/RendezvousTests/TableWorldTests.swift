@@ -7,11 +7,11 @@ import Testing
 @Suite("Hosts find each other by a hash table")
 struct TableWorldTests {
     /// Three hosts that know six nodes each; the last one looks after the others have announced themselves.
-    private func meet(_ world: inout TableWorld) -> (found: [Set<Place>], places: Set<Place>) {
+    private func meet(_ world: inout TableWorld) -> (found: [Set<DHTEndpoint>], endpoints: Set<DHTEndpoint>) {
         let key = DHTKey(using: &world.numbers)
         let hosts = (0..<3).map { _ in world.add(serves: false) }
         for (turn, host) in hosts.enumerated() {
-            let entries = (0..<6).map { world.members[turn + 5 * $0].place }
+            let entries = (0..<6).map { world.members[turn + 5 * $0].endpoint }
             world.act(host) { node, now, numbers in
                 node.begin(at: entries)
                 return node.search(key, announcing: 7400, at: now, using: &numbers)
@@ -20,16 +20,16 @@ struct TableWorldTests {
         world.run(for: .seconds(60))
         for host in hosts { world.act(host) { $0.search(key, announcing: 7400, at: $1, using: &$2) } }
         world.run(for: .seconds(60))
-        let places = Set(hosts.map { world.members[$0].place.with(port: 7400) })
-        return (hosts.map { world.found[$0]?[key] ?? [] }, places)
+        let endpoints = Set(hosts.map { world.members[$0].endpoint.with(port: 7400) })
+        return (hosts.map { world.found[$0]?[key] ?? [] }, endpoints)
     }
 
     @Test("among 300 nodes, in seconds, and with a few dozen datagrams")
     func finds() throws {
         var world = TableWorld(seed: 1)
         world.grow(to: 300)
-        let (found, places) = meet(&world)
-        #expect(found.allSatisfy { $0 == places })
+        let (found, endpoints) = meet(&world)
+        #expect(found.allSatisfy { $0 == endpoints })
         for host in 300..<303 {
             let ended = try #require(world.ended[host])
             #expect(ended.count == 2)
@@ -45,8 +45,8 @@ struct TableWorldTests {
         var world = TableWorld(seed: seed)
         world.loss = 100
         world.grow(to: 240, [.honest, .honest, .honest, .silent, .honest, .liar])
-        let (found, places) = meet(&world)
-        for found in found { #expect(places.subtracting(found).count == 0) }
+        let (found, endpoints) = meet(&world)
+        for found in found { #expect(endpoints.subtracting(found).count == 0) }
     }
 
     @Test("whoever only asks answers nobody, and gets into nobody's table")
@@ -54,11 +54,12 @@ struct TableWorldTests {
         var world = TableWorld(seed: 7)
         world.grow(to: 40)
         _ = meet(&world)
-        let (asker, node) = (world.members[40], world.members[0])
-        #expect(!world.members.prefix(40).contains { $0.node.knownPlaces.contains(asker.place) })
+        let asker = world.members[40]
+        let node = world.members[0]
+        #expect(!world.members.prefix(40).contains { $0.node.knownEndpoints.contains(asker.endpoint) })
         let question = DHTMessage([1], .question(.ping, of: node.node.key, onlyAsks: false))
         let before = world.sent[40]
-        world.send(question.encoded(to: asker.place), from: node.place, to: asker.place)
+        world.send(question.encoded(to: asker.endpoint), from: node.endpoint, to: asker.endpoint)
         world.run(for: .seconds(1))
         #expect(world.sent[40] == before)
     }

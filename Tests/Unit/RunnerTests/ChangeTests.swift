@@ -23,12 +23,12 @@ import Workloads
         var (host, web) = try running()
         host.apply(web)
         host.run(for: .milliseconds(4_900))
-        #expect(host.running(web) == [2, 1, 1] && host.progress(web).holdup?.isStuck == false)
+        #expect(host.running(web) == [2, 1, 1] && host.progress(web).waitReason?.isStuck == false)
         host.run(for: .milliseconds(200))
         #expect(host.running(web) == [2, 2, 1])
         host.run(for: .seconds(6))
         #expect(host.running(web) == [2, 2, 2] && host.progress(web).state == .done)
-        web.place.count = .number(1)
+        web.placement.count = .number(1)
         host.apply(web)
         #expect(host.running(web) == [2])
     }
@@ -36,7 +36,8 @@ import Workloads
     @Test("a first instance that doesn't stay up stops the change, and the others go on as before")
     func failedChange() throws {
         var (host, web) = try running()
-        let (first, second) = (Slot(web.workload), Slot(web.workload, 1))
+        let first = Slot(web.workload)
+        let second = Slot(web.workload, 1)
         host.apply(web)
         for round in 0..<5 as Range<UInt64> {
             // Longer than a program that has started well, and shorter than one that has shown that it works.
@@ -50,13 +51,15 @@ import Workloads
         host.end(second, .killed(signal: 9))
         host.run(for: .milliseconds(200))
         #expect(
-            host.keeper.kept[second]?.isRunning == true && host.keeper.kept[second]?.spec.configuration == [1]
+            host.supervisor.kept[second]?.isRunning == true
+                && host.supervisor.kept[second]?.spec.configuration == [1]
         )
         // Another version is tried at once.
         web.configuration = [3]
         host.apply(web)
         #expect(
-            host.keeper.kept[first]?.isRunning == true && host.keeper.kept[first]?.spec.configuration == [3])
+            host.supervisor.kept[first]?.isRunning == true
+                && host.supervisor.kept[first]?.spec.configuration == [3])
     }
 
     private struct Failure: Error {}
@@ -75,7 +78,7 @@ import Workloads
     @Test("one is changed only while enough others are ready, and one that isn't ready at once")
     func budget() throws {
         var (host, web) = try running { web in
-            web.place.budget = InstanceBudget(.number(2))
+            web.placement.budget = InstanceBudget(.number(2))
             web.readiness = .check(NeedsTests.check())
         }
         host.ill = ["default/web.3"]
@@ -91,14 +94,14 @@ import Workloads
     @Test("a version that running programs have taken over restarts nothing")
     func live() throws {
         var (host, web) = try running()
-        let before = host.keeper.instances(of: web.workload)
+        let before = host.supervisor.instances(of: web.workload)
         for entry in before {
             let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: web.version(turn: 0))
-            _ = host.keeper.update(entry.slot, to: web, by: placement, at: host.now)
+            _ = host.supervisor.update(entry.slot, to: web, by: placement, at: host.now)
         }
         web.source = "/another.yaml"
         host.apply(web)
         #expect(host.progress(web).state == .done)
-        #expect(host.keeper.instances(of: web.workload).map(\.phase) == before.map(\.phase))
+        #expect(host.supervisor.instances(of: web.workload).map(\.phase) == before.map(\.phase))
     }
 }

@@ -9,7 +9,9 @@ import Workloads
 
     private static func check(restarts: Bool = true) -> HealthCheck {
         var check = HealthCheck(test: .probe(ServiceProbe(port: 80, path: "/")))
-        (check.interval, check.timeout, check.retries) = (.seconds(10), .seconds(2), 3)
+        check.interval = .seconds(10)
+        check.timeout = .seconds(2)
+        check.retries = 3
         check.restarts = restarts
         return check
     }
@@ -55,46 +57,47 @@ import Workloads
     func restarts(_ restarts: Bool) throws {
         var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check(restarts: restarts)
-        var keeper = InstanceSupervisor()
-        _ = keeper.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
-        _ = keeper.orders(at: Self.begin)
-        keeper.started(InstanceSupervisorTests.web, process: 10, at: Self.begin)
+        var supervisor = InstanceSupervisor()
+        _ = supervisor.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
+        _ = supervisor.orders(at: Self.begin)
+        supervisor.started(InstanceSupervisorTests.web, process: 10, at: Self.begin)
         var now = Self.begin
         var orders: [InstanceSupervisor.Order] = []
         // Each check takes too long.
-        for _ in 0..<100 where keeper.kept[InstanceSupervisorTests.web]?.health?.health.state == .starting {
-            now = try #require(keeper.next)
-            orders = keeper.orders(at: now)
+        for _ in 0..<100 where supervisor.kept[InstanceSupervisorTests.web]?.health?.health.state == .starting
+        {
+            now = try #require(supervisor.next)
+            orders = supervisor.orders(at: now)
         }
         let end: [InstanceSupervisor.Order] =
             restarts ? [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)] : []
         #expect(orders == [.abandonCheck(InstanceSupervisorTests.web)] + end)
         // What an earlier process's check says is nobody's.
-        #expect(keeper.checked(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
+        #expect(supervisor.checked(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
         guard restarts else {
-            #expect(keeper.kept[InstanceSupervisorTests.web]?.report(at: now).state == .running)
+            #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now).state == .running)
             return
         }
-        _ = keeper.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
-        let report = try #require(keeper.kept[InstanceSupervisorTests.web]?.report(at: now))
+        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
+        let report = try #require(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now))
         #expect(report.state == .waiting && report.health == nil)
         #expect(report.lastEnd == "ended as unhealthy: no answer within 2000 ms")
-        #expect(keeper.next == now + .milliseconds(100))
+        #expect(supervisor.next == now + .milliseconds(100))
     }
 
     @Test("a changed check is taken over while the program runs")
     func changes() {
-        var keeper = InstanceSupervisorTests.running()
-        #expect(keeper.next == nil)
+        var supervisor = InstanceSupervisorTests.running()
+        #expect(supervisor.next == nil)
         var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check()
         #expect(
-            keeper.update(
+            supervisor.update(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: Self.begin)
                 == [])
-        #expect(keeper.next == Self.begin + .milliseconds(100))
+        #expect(supervisor.next == Self.begin + .milliseconds(100))
         #expect(
-            keeper.orders(at: Self.begin + .milliseconds(100)) == [
+            supervisor.orders(at: Self.begin + .milliseconds(100)) == [
                 .check(InstanceSupervisorTests.web, process: 10)
             ])
     }
@@ -103,33 +106,34 @@ import Workloads
     func readiness() throws {
         var spec = InstanceSupervisorTests.spec()
         spec.readiness = .check(Self.check(restarts: false))
-        var keeper = InstanceSupervisor()
-        let (web, now) = (InstanceSupervisorTests.web, Self.begin + .milliseconds(100))
-        _ = keeper.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
-        _ = keeper.orders(at: Self.begin)
-        keeper.started(web, process: 10, at: Self.begin)
-        #expect(keeper.kept[web]?.report(at: now).isUnready == true)
-        #expect(keeper.orders(at: now) == [.check(web, process: 10, of: .readiness)])
+        var supervisor = InstanceSupervisor()
+        let web = InstanceSupervisorTests.web
+        let now = Self.begin + .milliseconds(100)
+        _ = supervisor.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
+        _ = supervisor.orders(at: Self.begin)
+        supervisor.started(web, process: 10, at: Self.begin)
+        #expect(supervisor.kept[web]?.report(at: now).isUnready == true)
+        #expect(supervisor.orders(at: now) == [.check(web, process: 10, of: .readiness)])
         #expect(
-            keeper.checked(web, process: 10, of: .readiness, .well, at: now) == [
+            supervisor.checked(web, process: 10, of: .readiness, .well, at: now) == [
                 .tell(web, process: 10, isReady: true)
             ])
-        #expect(keeper.kept[web]?.report(at: now).isUnready == false)
+        #expect(supervisor.kept[web]?.report(at: now).isUnready == false)
         // By its health, where the file says so.
         spec.health = Self.check(restarts: false)
         spec.readiness = .healthy
         #expect(
-            keeper.update(
+            supervisor.update(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [])
-        #expect(keeper.orders(at: now + .milliseconds(100)) == [.check(web, process: 10)])
+        #expect(supervisor.orders(at: now + .milliseconds(100)) == [.check(web, process: 10)])
         #expect(
-            keeper.checked(web, process: 10, .ill("no"), at: now) == [
+            supervisor.checked(web, process: 10, .ill("no"), at: now) == [
                 .tell(web, process: 10, isReady: false)
             ])
         spec.readiness = nil
         #expect(
-            keeper.update(
+            supervisor.update(
                 InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [
                     .tell(web, process: 10, isReady: true)

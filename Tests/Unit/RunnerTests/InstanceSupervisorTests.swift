@@ -12,56 +12,57 @@ import Workloads
     static let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: 1)
 
     static func spec(_ restart: WorkloadSpec.Restart = .always) -> WorkloadSpec {
-        var spec = WorkloadSpec(workload: name, configuration: [1], source: "/web.yaml", folder: "/")
+        var spec = WorkloadSpec(workload: name, configuration: [1], source: "/web.yaml", directory: "/")
         spec.restart = restart
         return spec
     }
 
-    /// A keeper whose workload runs as process 10.
+    /// A supervisor whose workload runs as process 10.
     static func running(_ restart: WorkloadSpec.Restart = .always) -> InstanceSupervisor {
-        var keeper = InstanceSupervisor()
-        #expect(keeper.keep(spec(restart), by: InstanceSupervisorTests.placement, at: begin) == [])
-        #expect(keeper.orders(at: begin) == [.start(web)])
-        keeper.started(web, process: 10, at: begin)
-        #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
-        return keeper
+        var supervisor = InstanceSupervisor()
+        #expect(supervisor.keep(spec(restart), by: InstanceSupervisorTests.placement, at: begin) == [])
+        #expect(supervisor.orders(at: begin) == [.start(web)])
+        supervisor.started(web, process: 10, at: begin)
+        #expect(supervisor.orders(at: begin) == [] && supervisor.next == nil)
+        return supervisor
     }
 
-    @Test("a program that ends at once for ever is started ever more seldom, and at least once a minute")
+    @Test("a program that always ends at once is started ever more seldom, and at least once a minute")
     func pauses() throws {
-        var keeper = InstanceSupervisorTests.running()
+        var supervisor = InstanceSupervisorTests.running()
         var now = InstanceSupervisorTests.begin
         var pauses: [UInt64] = []
         for _ in 0..<14 {
-            #expect(keeper.ended(InstanceSupervisorTests.web, .exited(code: 1, said: "no"), at: now) == [])
-            let next = try #require(keeper.next)
-            #expect(keeper.orders(at: now) == [])
+            #expect(
+                supervisor.ended(InstanceSupervisorTests.web, .exited(code: 1, said: "no"), at: now) == [])
+            let next = try #require(supervisor.next)
+            #expect(supervisor.orders(at: now) == [])
             pauses.append((next - now).milliseconds)
             now = next
-            #expect(keeper.orders(at: now) == [.start(InstanceSupervisorTests.web)])
-            keeper.started(InstanceSupervisorTests.web, process: 11, at: now)
+            #expect(supervisor.orders(at: now) == [.start(InstanceSupervisorTests.web)])
+            supervisor.started(InstanceSupervisorTests.web, process: 11, at: now)
         }
         #expect(pauses.prefix(4) == [100, 200, 400, 800] && pauses.suffix(3) == [60_000, 60_000, 60_000])
-        let report = try #require(keeper.kept[InstanceSupervisorTests.web]).report(at: now)
+        let report = try #require(supervisor.kept[InstanceSupervisorTests.web]).report(at: now)
         #expect(report.restarts == 14 && report.lastEnd == "exit code 1: no" && report.process == 11)
         // One that has run for a minute is no longer one that ends at once.
         now = now + .seconds(60)
-        _ = keeper.ended(InstanceSupervisorTests.web, .killed(signal: 11), at: now)
-        #expect(keeper.next == now + .milliseconds(100))
+        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 11), at: now)
+        #expect(supervisor.next == now + .milliseconds(100))
     }
 
     @Test("what can't be started is tried again as what ends at once")
     func notStarted() {
-        var keeper = InstanceSupervisor()
-        _ = keeper.keep(
+        var supervisor = InstanceSupervisor()
+        _ = supervisor.keep(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement,
             at: InstanceSupervisorTests.begin)
-        _ = keeper.orders(at: InstanceSupervisorTests.begin)
-        _ = keeper.ended(
+        _ = supervisor.orders(at: InstanceSupervisorTests.begin)
+        _ = supervisor.ended(
             InstanceSupervisorTests.web, .notStarted("no space"), at: InstanceSupervisorTests.begin)
-        #expect(keeper.next == InstanceSupervisorTests.begin + .milliseconds(100))
+        #expect(supervisor.next == InstanceSupervisorTests.begin + .milliseconds(100))
         #expect(
-            keeper.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin).state
+            supervisor.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin).state
                 == .waiting)
     }
 
@@ -75,105 +76,109 @@ import Workloads
             (.onFailure, .unseen, true),
         ])
     func policy(_ restart: WorkloadSpec.Restart, _ end: ProcessEnd, _ startsAgain: Bool) {
-        var keeper = InstanceSupervisorTests.running(restart)
-        _ = keeper.ended(InstanceSupervisorTests.web, end, at: InstanceSupervisorTests.begin)
-        #expect((keeper.next != nil) == startsAgain)
-        let state = keeper.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin).state
+        var supervisor = InstanceSupervisorTests.running(restart)
+        _ = supervisor.ended(InstanceSupervisorTests.web, end, at: InstanceSupervisorTests.begin)
+        #expect((supervisor.next != nil) == startsAgain)
+        let state = supervisor.kept[InstanceSupervisorTests.web]?.report(at: InstanceSupervisorTests.begin)
+            .state
         #expect(state == (startsAgain ? .waiting : .ended))
     }
 
-    @Test("a stop asks, then kills once the patience is over, and nothing starts again")
+    @Test("a stop asks, then kills once the timeout is over, and nothing starts again")
     func stops() {
-        var keeper = InstanceSupervisorTests.running()
-        let asked = keeper.stop(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
+        var supervisor = InstanceSupervisorTests.running()
+        let asked = supervisor.stop(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
         #expect(asked == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
-        #expect(keeper.next == InstanceSupervisorTests.begin + Limits.endingSpan)
-        let late = InstanceSupervisorTests.begin + Limits.endingSpan
-        #expect(keeper.orders(at: late) == [.signal(InstanceSupervisorTests.web, process: 10, isLast: true)])
-        #expect(keeper.orders(at: late) == [])
-        _ = keeper.ended(InstanceSupervisorTests.web, .killed(signal: 9), at: late)
-        #expect(keeper.next == nil)
-        #expect(keeper.kept[InstanceSupervisorTests.web]?.report(at: late).state == .stopped)
-        _ = keeper.restart(InstanceSupervisorTests.web, at: late)
-        #expect(keeper.orders(at: late) == [.start(InstanceSupervisorTests.web)])
+        #expect(supervisor.next == InstanceSupervisorTests.begin + Limits.endingDuration)
+        let late = InstanceSupervisorTests.begin + Limits.endingDuration
+        #expect(
+            supervisor.orders(at: late) == [.signal(InstanceSupervisorTests.web, process: 10, isLast: true)])
+        #expect(supervisor.orders(at: late) == [])
+        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 9), at: late)
+        #expect(supervisor.next == nil)
+        #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: late).state == .stopped)
+        _ = supervisor.restart(InstanceSupervisorTests.web, at: late)
+        #expect(supervisor.orders(at: late) == [.start(InstanceSupervisorTests.web)])
     }
 
-    @Test("another wish restarts what runs only where it has to, and without a pause")
+    @Test("another spec restarts what runs only where it has to, and without a pause")
     func changes() {
-        var keeper = InstanceSupervisorTests.running()
+        var supervisor = InstanceSupervisorTests.running()
         #expect(
-            keeper.update(
+            supervisor.update(
                 InstanceSupervisorTests.web, to: InstanceSupervisorTests.spec(),
                 by: InstanceSupervisorTests.placement,
                 at: InstanceSupervisorTests.begin)
                 == [])
-        #expect(keeper.next == nil)
-        let asked = keeper.keep(
+        #expect(supervisor.next == nil)
+        let asked = supervisor.keep(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement,
             at: InstanceSupervisorTests.begin)
         #expect(asked == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
         let later = InstanceSupervisorTests.begin + .seconds(1)
-        _ = keeper.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: later)
-        #expect(keeper.orders(at: later) == [.start(InstanceSupervisorTests.web)])
+        _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: later)
+        #expect(supervisor.orders(at: later) == [.start(InstanceSupervisorTests.web)])
     }
 
     @Test("what is forgotten goes once it has ended, and comes back where it is wished for meanwhile")
     func forgets() {
-        var keeper = InstanceSupervisorTests.running()
-        _ = keeper.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
-        var wishedAgain = keeper
+        var supervisor = InstanceSupervisorTests.running()
+        _ = supervisor.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin)
+        var desiredAgain = supervisor
         #expect(
-            keeper.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
+            supervisor.ended(
+                InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
                 == [.remove(InstanceSupervisorTests.web)])
-        #expect(keeper.kept.isEmpty)
-        _ = wishedAgain.keep(
+        #expect(supervisor.kept.isEmpty)
+        _ = desiredAgain.keep(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement,
             at: InstanceSupervisorTests.begin)
         #expect(
-            wishedAgain.ended(
+            desiredAgain.ended(
                 InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
                 == [])
         #expect(
-            wishedAgain.orders(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
+            desiredAgain.orders(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
         #expect(
-            wishedAgain.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin) == [
+            desiredAgain.forget(InstanceSupervisorTests.web, at: InstanceSupervisorTests.begin) == [
                 .remove(InstanceSupervisorTests.web)
             ])
-        #expect(wishedAgain.kept.isEmpty)
+        #expect(desiredAgain.kept.isEmpty)
     }
 
     @Test("at the host's end all are ended, none is started, and all stay wanted")
     func closes() {
-        var keeper = InstanceSupervisorTests.running()
+        var supervisor = InstanceSupervisorTests.running()
         #expect(
-            keeper.close(at: InstanceSupervisorTests.begin) == [
+            supervisor.close(at: InstanceSupervisorTests.begin) == [
                 .signal(InstanceSupervisorTests.web, process: 10, isLast: false)
             ])
-        _ = keeper.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
-        #expect(keeper.orders(at: InstanceSupervisorTests.begin) == [] && keeper.next == nil)
-        #expect(keeper.kept[InstanceSupervisorTests.web]?.isWanted == true)
+        _ = supervisor.ended(
+            InstanceSupervisorTests.web, .killed(signal: 15), at: InstanceSupervisorTests.begin)
+        #expect(supervisor.orders(at: InstanceSupervisorTests.begin) == [] && supervisor.next == nil)
+        #expect(supervisor.kept[InstanceSupervisorTests.web]?.isWanted == true)
     }
 
     @Test("the next runner starts nothing that runs, and goes on ending what was to end")
     func recalls() {
-        var keeper = InstanceSupervisor()
+        var supervisor = InstanceSupervisor()
         #expect(
-            keeper.recall(
+            supervisor.recall(
                 InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
                 process: 10,
                 at: InstanceSupervisorTests.begin) == [])
-        #expect(keeper.orders(at: InstanceSupervisorTests.begin) == [])
-        let ending = keeper.recall(
+        #expect(supervisor.orders(at: InstanceSupervisorTests.begin) == [])
+        let ending = supervisor.recall(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: false,
             process: 10,
             at: InstanceSupervisorTests.begin
         )
         #expect(ending == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
-        _ = keeper.recall(
+        _ = supervisor.recall(
             InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
             process: nil,
             at: InstanceSupervisorTests.begin
         )
-        #expect(keeper.orders(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
+        #expect(supervisor.orders(at: InstanceSupervisorTests.begin) == [.start(InstanceSupervisorTests.web)])
     }
 }

@@ -1,4 +1,4 @@
-// A placer and a keeper as the runner joins them on a host alone, with processes and time of the test's own.
+// A placer and a supervisor as the runner joins them on a host alone, with processes and time of the test's own.
 
 import Identity
 import Placement
@@ -9,7 +9,7 @@ import Workloads
 
 struct LoneHost {
     private(set) var now = InstanceSupervisorTests.begin
-    var keeper = InstanceSupervisor()
+    var supervisor = InstanceSupervisor()
     private(set) var placer = HostPlacer(host: "a", begun: 1)
     private var specs: [WorkloadName: WorkloadSpec] = [:]
     private var lastProcess: Int32 = 0
@@ -19,9 +19,9 @@ struct LoneHost {
     static func spec(_ name: String, needs: [String] = [], instances: UInt64 = 1) throws -> WorkloadSpec {
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "default", name: name), configuration: [1],
-            source: "/a.yaml", folder: "/")
+            source: "/a.yaml", directory: "/")
         spec.needs = try needs.map { try ConfigurationGrammar.need($0, namespace: "default") }
-        spec.place.count = .number(instances)
+        spec.placement.count = .number(instances)
         return spec
     }
 
@@ -29,7 +29,7 @@ struct LoneHost {
         for spec in applied {
             specs[spec.workload] = spec
             var placed = PlacedSpec(
-                workload: spec.workload, version: spec.version(turn: 0), place: spec.place)
+                workload: spec.workload, version: spec.version(turn: 0), placement: spec.placement)
             placed.needs = spec.needs
             placer.take(placed, isNew: true)
         }
@@ -37,8 +37,8 @@ struct LoneHost {
     }
 
     /// Programs begin at once, and end when they are asked to.
-    mutating func run(for span: MonotonicTime.Span) {
-        let end = now + span
+    mutating func run(for duration: MonotonicTime.Duration) {
+        let end = now + duration
         repeat {
             for _ in 0..<4 { settle() }
             now = min(end, now + .milliseconds(50))
@@ -47,29 +47,29 @@ struct LoneHost {
     }
 
     mutating func end(_ slot: Slot, _ end: ProcessEnd) {
-        carryOut(keeper.ended(slot, end, at: now))
+        carryOut(supervisor.ended(slot, end, at: now))
         run(for: .milliseconds(0))
     }
 
     /// The first byte of the config of each instance that runs.
     func running(_ spec: WorkloadSpec) -> [UInt8] {
-        keeper.instances(of: spec.workload).filter(\.isRunning).map { $0.spec.configuration[0] }
+        supervisor.instances(of: spec.workload).filter(\.isRunning).map { $0.spec.configuration[0] }
     }
 
     func progress(_ spec: WorkloadSpec) -> Progress { placer.progress(of: spec.workload, in: .host) }
 
     private mutating func settle() {
-        for order in placer.decide(keeper.launches(in: .host, at: now).all, HostPlacer.Facts(), at: now) {
+        for order in placer.decide(supervisor.launches(in: .host, at: now).all, HostPlacer.Facts(), at: now) {
             switch order {
             case .start(let slot, let epoch, let version):
                 guard let spec = specs[slot.workload] else { continue }
                 let placement = InstanceSupervisor.Placement(.host, epoch: epoch, version: version)
-                carryOut(keeper.keep(spec, as: slot.number, by: placement, at: now))
-            case .end(let slot, _): carryOut(keeper.forget(slot, at: now))
+                carryOut(supervisor.keep(spec, as: slot.number, by: placement, at: now))
+            case .end(let slot, _): carryOut(supervisor.forget(slot, at: now))
             }
         }
-        keeper.held = placer.held
-        carryOut(keeper.orders(at: now))
+        supervisor.held = placer.held
+        carryOut(supervisor.orders(at: now))
     }
 
     private mutating func carryOut(_ orders: [InstanceSupervisor.Order]) {
@@ -77,13 +77,14 @@ struct LoneHost {
             switch order {
             case .start(let slot):
                 lastProcess += 1
-                keeper.started(slot, process: lastProcess, at: now)
-                keeper.begun[lastProcess] = now
-            case .signal(let slot, _, _): carryOut(keeper.ended(slot, .killed(signal: 15), at: now))
+                supervisor.started(slot, process: lastProcess, at: now)
+                supervisor.begun[lastProcess] = now
+            case .signal(let slot, _, _): carryOut(supervisor.ended(slot, .killed(signal: 15), at: now))
             case .check(let slot, let process, let question):
                 let isIll = ill.contains(slot.description) || ill.contains(slot.workload.name)
                 carryOut(
-                    keeper.checked(slot, process: process, of: question, isIll ? .ill("no") : .well, at: now))
+                    supervisor.checked(
+                        slot, process: process, of: question, isIll ? .ill("no") : .well, at: now))
             case .remove, .abandonCheck, .tell, .end: continue
             }
         }

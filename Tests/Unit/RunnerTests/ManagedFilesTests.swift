@@ -10,34 +10,34 @@ import Workloads
     let files: ManagedFiles
 
     init() {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "runner.\(UUID().uuidString)")
+        let directory = FileManager.default.temporaryDirectory.appending(path: "runner.\(UUID().uuidString)")
             .path(percentEncoded: false)
         files = ManagedFiles(
-            paths: MeshPaths(runtime: folder, state: folder, config: folder, cache: folder))
+            paths: MeshPaths(runtime: directory, state: directory, config: directory, cache: directory))
     }
 
     private func finish() { try? FileManager.default.removeItem(atPath: files.paths.state) }
 
-    @Test("a wish comes back from the disk as it was saved, and an unreadable one harms no other")
+    @Test("a spec comes back from the disk as it was saved, and an unreadable one harms no other")
     func saves() throws {
         defer { finish() }
         var spec = InstanceSupervisorTests.spec(.onFailure)
         spec.environment = ["A=1", "B="]
-        spec.surroundings = ["PATH=/bin"]
-        spec.patience = .seconds(7)
+        spec.inheritedEnvironment = ["PATH=/bin"]
+        spec.stopTimeout = .seconds(7)
         let step = Preparation.Step(words: ["a", "b"], mayFail: true, isPrivileged: false)
         spec.preparation.steps = [step]
         spec.preparation.laterSteps = [step, step]
         spec.preparation.limits = [.init(resource: 7, soft: 1, hard: .max)]
-        spec.preparation.folders = [.init(path: "/run/a", mode: 0o700)]
+        spec.preparation.directories = [.init(path: "/run/a", mode: 0o700)]
         spec.preparation.umask = 0o27
         spec.preparation.nice = -5
         try files.save(spec, isWanted: false, by: InstanceSupervisorTests.placement)
-        let other = files.paths.keptFolder + "/default/broken"
+        let other = files.paths.managedDirectory + "/default/broken"
         try FileManager.default.createDirectory(atPath: other, withIntermediateDirectories: true)
         try Data([1, 2]).write(to: URL(filePath: other + "/wish"))
-        var complaints: [String] = []
-        let loaded = files.load { complaints.append($0) }
+        var errorOutput: [String] = []
+        let loaded = files.load { errorOutput.append($0) }
         #expect(loaded.count == 1 && loaded[0].spec == spec && !loaded[0].isWanted && loaded[0].number == 0)
         #expect(loaded[0].placement == InstanceSupervisorTests.placement)
         let placement = InstanceSupervisor.Placement(.domain, epoch: 3, version: .max)
@@ -45,7 +45,7 @@ import Workloads
         let second = try #require(files.load { _ in }.first { $0.number == 4 })
         #expect(second.placement == placement && second.isWanted)
         files.at(4).remove(spec.workload)
-        #expect(complaints.count == 1 && complaints[0].contains("default/broken"))
+        #expect(errorOutput.count == 1 && errorOutput[0].contains("default/broken"))
         #expect(FileBytes.read(files.configuration(spec.workload), limit: 10, followsLink: false) == [1])
         files.remove(spec.workload)
         #expect(files.load { _ in }.isEmpty)
@@ -56,7 +56,7 @@ import Workloads
         defer { finish() }
         let spec = InstanceSupervisorTests.spec()
         try files.save(spec, isWanted: true, by: InstanceSupervisorTests.placement)
-        let path = files.folder(spec.workload) + "/wish"
+        let path = files.directory(spec.workload) + "/wish"
         func inode() -> ino_t {
             var status = stat()
             return stat(path, &status) == 0 ? status.st_ino : 0
@@ -69,7 +69,7 @@ import Workloads
         #expect(files.load { _ in }.first?.isWanted == true)
     }
 
-    @Test("a volume was last in use when its program began or ended, or when its folder was filled since")
+    @Test("a volume was last in use when its program began or ended, or when its directory was filled since")
     func volumeUses() throws {
         defer { finish() }
         let name = "shop/data"
@@ -77,7 +77,7 @@ import Workloads
         var uses = VolumeUses(paths: files.paths)
         uses.note([name], at: WallTime(seconds: 7))
         #expect(VolumeUses(paths: files.paths).times(of: [name, "shop/other"], inUse: []) == [name: 7])
-        try makeOwnDirectory(files.paths.volumeFolder("data", of: "shop"))
+        try makeOwnDirectory(files.paths.volumeDirectory("data", of: "shop"))
         #expect(uses.times(of: [name], inUse: [name]) == [name: 7])
         #expect(try #require(uses.times(of: [name], inUse: [])[name]) > 7)
     }
@@ -92,7 +92,7 @@ import Workloads
         #expect(files.end(of: name) == .exited(code: 3, said: ""))
         files.note(nil, of: name)
         #expect(files.end(of: name) == nil)
-        try checked(FileBytes.replace(files.folder(name) + "/end", with: Array("0 of-another-boot".utf8)))
+        try checked(FileBytes.replace(files.directory(name) + "/end", with: Array("0 of-another-boot".utf8)))
         #expect(files.end(of: name) == nil)
     }
 
@@ -123,16 +123,23 @@ import Workloads
         for request in requests { #expect(try RunnerRequest(canonical: request.encoded()) == request) }
         var kept = ManagedWorkload(
             workload: InstanceSupervisorTests.name, source: "/a", state: .waiting, process: 7,
-            span: .seconds(3),
+            duration: .seconds(3),
             restarts: 2,
             lastEnd: "exit code 1")
         kept.health = ManagedWorkload.Health(state: .unhealthy, reason: "refused")
-        (kept.number, kept.isPlaced) = (2, true)
+        kept.number = 2
+        kept.isPlaced = true
         var work = PlacedList.Work(InstanceSupervisorTests.name)
-        (work.source, work.place.home, work.volumes, work.version) = ("/a", "b", ["default/data"], 7)
+        work.source = "/a"
+        work.placement.home = "b"
+        work.volumes = ["default/data"]
+        work.version = 7
         work.needs = [Need(workload: InstanceSupervisorTests.name, condition: .healthy)]
         var list = PlacedList()
-        (list.works, list.isHeard, list.formerHosts, list.host) = ([work], true, [[1]], "a")
+        list.works = [work]
+        list.isHeard = true
+        list.formerHosts = [[1]]
+        list.host = "a"
         for answer in [
             RunnerAnswer.placed(list), .placed(PlacedList()), .revision(7),
             RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),

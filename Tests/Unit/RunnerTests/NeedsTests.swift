@@ -8,7 +8,8 @@ import Workloads
 @Suite("Needs on one host") struct NeedsTests {
     static func check() -> HealthCheck {
         var check = HealthCheck(test: .probe(ServiceProbe(port: 1, path: nil)))
-        (check.interval, check.restarts) = (.seconds(1), false)
+        check.interval = .seconds(1)
+        check.restarts = false
         return check
     }
 
@@ -17,11 +18,11 @@ import Workloads
         var host = LoneHost()
         let web = try LoneHost.spec("web", needs: ["db"])
         host.apply(web)
-        #expect(host.progress(web).holdup == .need(web.needs[0], .unknown) && host.running(web) == [])
+        #expect(host.progress(web).waitReason == .need(web.needs[0], .unknown) && host.running(web) == [])
         host.apply(try LoneHost.spec("db", instances: 0))
-        #expect(host.progress(web).holdup == .need(web.needs[0], .stopped))
+        #expect(host.progress(web).waitReason == .need(web.needs[0], .stopped))
         host.apply(try LoneHost.spec("db", needs: ["web"]))
-        #expect(host.progress(web).holdup == .need(web.needs[0], .waits(isStuck: true)))
+        #expect(host.progress(web).waitReason == .need(web.needs[0], .waits(isStuck: true)))
     }
 
     @Test("started is a program that runs, whatever its check says; a later start waits again")
@@ -37,7 +38,7 @@ import Workloads
         #expect(host.running(web) == [1])
         host.end(Slot(web.workload), .exited(code: 1, said: ""))
         host.run(for: .seconds(5))
-        #expect(host.running(web) == [] && host.progress(web).holdup?.isStuck == true)
+        #expect(host.running(web) == [] && host.progress(web).waitReason?.isStuck == true)
     }
 
     @Test("healthy is what its check says, and an ill one holds it up for as long")
@@ -49,9 +50,9 @@ import Workloads
         host.ill = ["db"]
         host.apply(web, database)
         host.run(for: .seconds(1))
-        #expect(host.running(web) == [] && host.progress(web).holdup?.isStuck == false)
+        #expect(host.running(web) == [] && host.progress(web).waitReason?.isStuck == false)
         host.run(for: .seconds(10))
-        #expect(host.running(web) == [] && host.progress(web).holdup?.isStuck == true)
+        #expect(host.running(web) == [] && host.progress(web).waitReason?.isStuck == true)
         host.ill = []
         host.run(for: .seconds(2))
         #expect(host.running(web) == [1] && host.progress(web).state == .done)
@@ -69,11 +70,11 @@ import Workloads
         migration.restart = .never
         host.apply(web, migration)
         host.run(for: .seconds(1))
-        #expect(host.running(web) == [] && host.progress(web).holdup?.isStuck == false)
+        #expect(host.running(web) == [] && host.progress(web).waitReason?.isStuck == false)
         host.end(Slot(migration.workload), end)
         let isMet = end == .exited(code: 0, said: "")
         #expect(host.running(web) == (isMet ? [1] : []))
-        #expect(host.progress(web).holdup?.isStuck == (isMet ? nil : true))
+        #expect(host.progress(web).waitReason?.isStuck == (isMet ? nil : true))
     }
 
     @Test("a changed workload serves on until the new version of its migration has completed")
@@ -100,7 +101,7 @@ import Workloads
         var job = try LoneHost.spec("job")
         job.restart = .onFailure
         let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: job.version(turn: 0))
-        _ = host.keeper.recall(
+        _ = host.supervisor.recall(
             job, by: placement, isWanted: true, process: nil, end: .exited(code: 0, said: ""), at: host.now)
         host.apply(job)
         host.run(for: .seconds(1))

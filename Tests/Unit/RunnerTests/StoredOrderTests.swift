@@ -9,9 +9,9 @@ import Workloads
     private let paths: MeshPaths
 
     init() {
-        let folder = FileManager.default.temporaryDirectory.appending(path: "orders.\(UUID().uuidString)")
+        let directory = FileManager.default.temporaryDirectory.appending(path: "orders.\(UUID().uuidString)")
             .path(percentEncoded: false)
-        paths = MeshPaths(runtime: folder, state: folder, config: folder, cache: folder)
+        paths = MeshPaths(runtime: directory, state: directory, config: directory, cache: directory)
     }
 
     private func give(_ subject: PlacementOrder.Subject, _ placing: Placing, at second: Int64) throws {
@@ -22,7 +22,8 @@ import Workloads
     @Test("the next runner has each order and the spec before it; a stop needs no room, and isn't a change")
     func reads() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
-        let (first, name) = (InstanceSupervisorTests.spec(), InstanceSupervisorTests.name)
+        let first = InstanceSupervisorTests.spec()
+        let name = InstanceSupervisorTests.name
         let second = InstanceSupervisorTests.spec(.never)
         let placing = Placing(own: paths) { Issue.record("\($0)") }
         try give(.run(first, isStopped: false, turn: 0), placing, at: 1)
@@ -36,11 +37,11 @@ import Workloads
         #expect(try inode() == before)
 
         try Data([1, 2]).write(to: URL(filePath: paths.orderFile("order:run/default/torn", .host)))
-        var complaints: [String] = []
-        let next = Placing(own: paths) { complaints.append($0) }
+        var errorOutput: [String] = []
+        let next = Placing(own: paths) { errorOutput.append($0) }
         #expect(next.order(of: name)?.subject == .run(second, isStopped: true, turn: 0))
         #expect(try next.formerOrders.values.map { try PlacementOrder(unsigned: $0).spec } == [first])
-        #expect(complaints.count == 1 && complaints[0].contains("torn"))
+        #expect(errorOutput.count == 1 && errorOutput[0].contains("torn"))
         try give(.remove(name), next, at: 4)
         #expect(Placing(own: paths) { _ in }.allKeys.isEmpty)
     }
@@ -49,12 +50,14 @@ import Workloads
     func labels() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
         var spec = InstanceSupervisorTests.spec()
-        spec.place.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.condition($0) }
+        spec.placement.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.condition($0) }
         let placing = Placing(own: paths) { Issue.record("\($0)") }
         try give(.run(spec, isStopped: false, turn: 0), placing, at: 1)
-        #expect(placing.works[spec.workload]?.place.conditions == [])
+        #expect(placing.works[spec.workload]?.placement.conditions == [])
         try give(.host("a", duty: "open", labels: ["disk": "hdd"]), placing, at: 2)
         #expect(
-            Placing(own: paths) { _ in }.works[spec.workload]?.place.conditions == [spec.place.conditions[0]])
+            Placing(own: paths) { _ in }.works[spec.workload]?.placement.conditions == [
+                spec.placement.conditions[0]
+            ])
     }
 }

@@ -46,52 +46,54 @@ import Workloads
 
     /// One that runs as process 10, by its schedule.
     private static func running(_ overlap: Schedule.Overlap) throws -> InstanceSupervisor {
-        var keeper = InstanceSupervisor()
-        #expect(keeper.keep(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin) == [])
-        #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
-        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
-        #expect(keeper.orders(at: begin) == [.start(web)])
-        keeper.started(web, process: 10, at: begin)
-        return keeper
+        var supervisor = InstanceSupervisor()
+        #expect(supervisor.keep(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin) == [])
+        #expect(supervisor.orders(at: begin) == [] && supervisor.next == nil)
+        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
+        #expect(supervisor.orders(at: begin) == [.start(web)])
+        supervisor.started(web, process: 10, at: begin)
+        return supervisor
     }
 
     @Test("a program with a schedule isn't started again after its end, but at its next time or by hand")
     func runs() throws {
-        var keeper = try TimetableTests.running(.forbid)
-        let (begin, web) = (TimetableTests.begin, TimetableTests.web)
-        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], true))
+        var supervisor = try TimetableTests.running(.forbid)
+        let begin = TimetableTests.begin
+        let web = TimetableTests.web
+        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], true))
         // What runs goes on by the spec that it began with.
         var changed = try TimetableTests.spec(.forbid)
         changed.configuration = [2]
-        #expect(keeper.keep(changed, by: InstanceSupervisorTests.placement, at: begin) == [])
-        #expect(keeper.ended(web, .exited(code: 0, said: ""), at: begin) == [])
-        #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
-        #expect(keeper.restart(web, at: begin) == [])
-        #expect(keeper.orders(at: begin) == [.start(web)])
-        keeper.started(web, process: 11, at: begin)
-        #expect(keeper.stop(web, at: begin) == [.signal(web, process: 11, isLast: false)])
-        #expect(keeper.ended(web, .killed(signal: 15), at: begin) == [])
-        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
-        #expect(keeper.orders(at: begin) == [])
+        #expect(supervisor.keep(changed, by: InstanceSupervisorTests.placement, at: begin) == [])
+        #expect(supervisor.ended(web, .exited(code: 0, said: ""), at: begin) == [])
+        #expect(supervisor.orders(at: begin) == [] && supervisor.next == nil)
+        #expect(supervisor.restart(web, at: begin) == [])
+        #expect(supervisor.orders(at: begin) == [.start(web)])
+        supervisor.started(web, process: 11, at: begin)
+        #expect(supervisor.stop(web, at: begin) == [.signal(web, process: 11, isLast: false)])
+        #expect(supervisor.ended(web, .killed(signal: 15), at: begin) == [])
+        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
+        #expect(supervisor.orders(at: begin) == [])
     }
 
     @Test("a time that comes while it runs replaces it, or has another run beside it")
     func overlaps() throws {
-        let (begin, web) = (TimetableTests.begin, TimetableTests.web)
-        var keeper = try TimetableTests.running(.replace)
+        let begin = TimetableTests.begin
+        let web = TimetableTests.web
+        var supervisor = try TimetableTests.running(.replace)
         #expect(
-            keeper.timeCame(for: InstanceSupervisorTests.name, at: begin)
+            supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin)
                 == ([.signal(web, process: 10, isLast: false)], false))
-        #expect(keeper.ended(web, .killed(signal: 15), at: begin) == [])
-        #expect(keeper.orders(at: begin) == [.start(web)])
+        #expect(supervisor.ended(web, .killed(signal: 15), at: begin) == [])
+        #expect(supervisor.orders(at: begin) == [.start(web)])
 
-        keeper = try TimetableTests.running(.allow)
+        supervisor = try TimetableTests.running(.allow)
         let beside = Slot(InstanceSupervisorTests.name, UInt32(Limits.instancesMaximum))
-        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
-        #expect(keeper.orders(at: begin) == [.start(beside)])
-        #expect(keeper.kept[beside]?.isExtra == true && keeper.kept[web]?.isExtra == false)
-        keeper.started(beside, process: 11, at: begin)
-        #expect(keeper.ended(beside, .exited(code: 1, said: ""), at: begin) == [.remove(beside)])
-        #expect(keeper.kept.keys.map { $0 } == [web])
+        #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
+        #expect(supervisor.orders(at: begin) == [.start(beside)])
+        #expect(supervisor.kept[beside]?.isExtra == true && supervisor.kept[web]?.isExtra == false)
+        supervisor.started(beside, process: 11, at: begin)
+        #expect(supervisor.ended(beside, .exited(code: 1, said: ""), at: begin) == [.remove(beside)])
+        #expect(supervisor.kept.keys.map { $0 } == [web])
     }
 }

@@ -12,24 +12,24 @@ struct TroubleTests {
         arguments: [0, 1, 10] as [UInt64])
     func crashLoop(runsFor seconds: UInt64) throws {
         let spec = try LoneHost.spec("web")
-        var (keeper, troubles, now, slot) = (
+        var (supervisor, troubles, now, slot) = (
             InstanceSupervisor(), ServiceTroubles(), InstanceSupervisorTests.begin, Slot(spec.workload)
         )
-        _ = keeper.keep(spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
+        _ = supervisor.keep(spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
         func pass(_ seconds: UInt64) {
-            troubles.review(keeper, at: now)
+            troubles.review(supervisor, at: now)
             now = now + .seconds(seconds)
-            troubles.review(keeper, at: now)
+            troubles.review(supervisor, at: now)
         }
         for round in 0..<5 {
-            keeper.started(slot, process: 7, at: now)
+            supervisor.started(slot, process: 7, at: now)
             pass(seconds)
             #expect(troubles.troubles(on: "a").map(\.kind) == (round == 0 ? [] : [.restarting]))
-            troubles.ended(try #require(keeper.kept[slot]), .killed(signal: 11), "ended", at: now)
-            _ = keeper.ended(slot, .killed(signal: 11), at: now)
+            troubles.ended(try #require(supervisor.kept[slot]), .killed(signal: 11), "ended", at: now)
+            _ = supervisor.ended(slot, .killed(signal: 11), at: now)
             pass(60)
         }
-        keeper.started(slot, process: 7, at: now)
+        supervisor.started(slot, process: 7, at: now)
         pass(max(6, seconds * 2))
         #expect(troubles.troubles(on: "a").isEmpty)
     }

@@ -16,7 +16,8 @@ import Testing
 
     @Test("the average of the last seconds, of the same run alone")
     func average() {
-        let (web, start) = (InstanceSupervisorTests.web, InstanceSupervisorTests.begin)
+        let web = InstanceSupervisorTests.web
+        let start = InstanceSupervisorTests.begin
         let second = ProcessUsage.ticksPerSecond
         var watch = UsageWatch()
         watch.note(web, 10, ProcessUsage(ticks: 5 * second, memory: 1), at: start)

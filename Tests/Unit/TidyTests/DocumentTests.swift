@@ -49,11 +49,11 @@ struct DocumentTests {
     @Test("a link inside the tree leads somewhere")
     func linksResolve() {
         for file in SourceTree.files where file.path.hasSuffix(".md") {
-            let folder = SourceTree.root.appending(path: file.path).deletingLastPathComponent()
+            let directory = SourceTree.root.appending(path: file.path).deletingLastPathComponent()
             for link in file.text.matches(of: /\]\(([^)#\s]+)(?:#[^)]*)?\)/) {
                 let target = String(link.output.1)
                 guard !target.contains("://"), !target.hasPrefix("mailto:") else { continue }
-                let there = folder.appending(path: target).path(percentEncoded: false)
+                let there = directory.appending(path: target).path(percentEncoded: false)
                 #expect(
                     FileManager.default.fileExists(atPath: there), "\(file.path): nothing at \(target)")
             }
@@ -97,16 +97,16 @@ struct DocumentTests {
         }
     }
 
-    @Test("ARCHITECTURE.md says what is in each folder of the core")
-    func foldersAreExplained() throws {
+    @Test("ARCHITECTURE.md says what is in each directory of the core")
+    func directoriesAreExplained() throws {
         let text = try #require(SourceTree.text(of: "docs/ARCHITECTURE.md"))
         let core = ["Identity", "Workloads", "SidecarProtocol", "SidecarLogic", "ReplicatedState"]
-        let folders = Set(
+        let directories = Set(
             SourceTree.sources.filter { $0.parts.count > 3 && core.contains($0.parts[1]) }
                 .map { "\($0.parts[1])/\($0.parts[2])" })
-        #expect(folders.count > 15)
-        for folder in folders.sorted() {
-            #expect(text.contains("| `\(folder)/` |"), "the table of folders lacks \(folder)/")
+        #expect(directories.count > 15)
+        for directory in directories.sorted() {
+            #expect(text.contains("| `\(directory)/` |"), "the table of folders lacks \(directory)/")
         }
     }
 

@@ -9,7 +9,7 @@ struct FileAndProcessTests {
         expectNone(
             #"\b(mesh_fork|vfork|posix_spawnp?|popen|mesh_clone)\("#, use: "ChildProcess",
             except: [
-                "LaunchBeginning": "clones into a new user namespace",
+                "EarlyLaunch": "clones into a new user namespace",
                 "Builder": "clones a sibling into new namespaces",
                 "InitialProcess": "clones into new user and mount namespaces",
                 "OrderedPrograms": "clones as the init does for the main program",
@@ -35,12 +35,12 @@ struct FileAndProcessTests {
     @Test("trees are removed by removeTree")
     func removals() {
         expectNone(
-            #""rm", "-r|\brm -rf -- "#, use: "removeTree or InsideRun.removeTrees",
+            #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceRun.removeTrees",
             except: [
-                "InsideRun": "files of subordinate ids",
+                "UserNamespaceRun": "files of subordinate ids",
                 "SnapshotUnpacking": "a step of a script that runs with those ids",
                 "VolumeRestore": "steps of a script that runs with those ids",
-                "LeftChanges": "steps of a script that runs with those ids",
+                "OrphanedChanges": "steps of a script that runs with those ids",
             ])
     }
 

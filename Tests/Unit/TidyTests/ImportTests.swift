@@ -13,14 +13,14 @@ struct ImportTests {
     static let support = protocols.union(["Applications", "HostSupport"])
     static let client = support.union(["ConfigFiles", "HostClient", "Placement"])
     static let services = client.union(["Images", "Sites", "Volumes"])
-    /// The folders of the pure core.
+    /// The directories of the pure core.
     static let core = [
         "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
         "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/", "Sources/Identity/",
         "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/",
     ]
 
-    /// What each folder may import; a longer prefix stands before the shorter one that contains it.
+    /// What each directory may import; a longer prefix stands before the shorter one that contains it.
     static let rules: [(prefix: String, allowed: Set<String>)] = [
         ("Sources/Primitives/", []),
         ("Sources/Overlay/", ["Primitives"]),
@@ -73,7 +73,7 @@ struct ImportTests {
         ),
     ]
 
-    @Test("every folder imports only what the design gives it")
+    @Test("every directory imports only what the design gives it")
     func importsFollowTheDesign() {
         for file in SourceTree.swift {
             guard let rule = ImportTests.rules.first(where: { file.path.hasPrefix($0.prefix) }) else {
@@ -118,7 +118,7 @@ struct ImportTests {
     func librariesAreSilent() {
         // These files are the mains of child processes, which own their streams.
         let mains = [
-            "AlertDelivery", "BackupTrial", "BlobServer", "DeviceCatalog", "HostUpgrade", "RelayLoop",
+            "AlertDelivery", "RestoreCheck", "BlobServer", "DeviceCatalog", "HostUpgrade", "RelayLoop",
             "SnapshotWorker", "StateRelay",
         ]
         for file in SourceTree.sources

@@ -73,7 +73,8 @@ struct SizeTests {
             $0.matches(of: /static let ([A-Za-z0-9]+)/).map { String($0.output.1) }
         }
         #expect(names.count > 200)
-        let (used, tested) = (words(below: "Sources/"), words(below: "Tests/"))
+        let used = words(below: "Sources/")
+        let tested = words(below: "Tests/")
         for name in names { #expect(used.contains(name), "Limits.\(name) limits nothing") }
         // Not a failure: a test may reach a limit without naming it.
         let untested = names.filter { !tested.contains($0) }
@@ -82,10 +83,10 @@ struct SizeTests {
         }
     }
 
-    /// All words of a folder's Swift files, but for those that a `static let` declares.
-    private func words(below folder: String) -> Set<String> {
+    /// All words of a directory's Swift files, but for those that a `static let` declares.
+    private func words(below directory: String) -> Set<String> {
         var words: Set<String> = []
-        for file in SourceTree.swift where file.path.hasPrefix(folder) {
+        for file in SourceTree.swift where file.path.hasPrefix(directory) {
             let parts = file.text.utf8.split { byte in
                 !(UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 32)
                     && !(UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)

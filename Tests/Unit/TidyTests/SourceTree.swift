@@ -9,7 +9,8 @@ struct SourceTree: Sendable {
         let lines: [Substring]
 
         init(path: String, text: String) {
-            (self.path, self.text) = (path, text)
+            self.path = path
+            self.text = text
             lines = text.components(separatedBy: "\n").map { $0[...] }
         }
 
@@ -18,14 +19,14 @@ struct SourceTree: Sendable {
         var isSwift: Bool { path.hasSuffix(".swift") }
         /// The file without comments and literals; of a Swift file only.
         var code: SwiftCode { SourceTree.code[path] ?? SwiftCode("") }
-        /// The folders of the path, and the file's name last.
+        /// The directories of the path, and the file's name last.
         var parts: [String] { path.split(separator: "/").map(String.init) }
     }
 
     static let root = URL(filePath: #filePath).deletingLastPathComponent()
         .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
 
-    /// Every text file outside build and version-control folders.
+    /// Every text file outside build and version-control directories.
     static let files: [File] = read()
 
     static var swift: [File] { files.filter(\.isSwift) }

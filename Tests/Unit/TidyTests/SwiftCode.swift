@@ -6,11 +6,14 @@ struct SwiftCode {
     let lines: [String]
     /// The text of each string literal, with a tab for each escape and interpolation.
     let literals: [String]
+    /// The text of all line comments, one after the other.
+    let comments: String
 
     init(_ source: String) {
         var scanner = Scanner(source)
         scanner.scanCode(until: nil)
         literals = scanner.literals
+        comments = String(decoding: scanner.comments, as: UTF8.self)
         lines = String(decoding: scanner.output, as: UTF8.self).components(separatedBy: "\n")
     }
 
@@ -110,6 +113,7 @@ private struct Scanner {
     private var position = 0
     private(set) var output: [UInt8] = []
     private(set) var literals: [String] = []
+    private(set) var comments: [UInt8] = []
 
     init(_ text: String) { source = Array(text.utf8) }
 
@@ -119,7 +123,9 @@ private struct Scanner {
         while position < source.count {
             let byte = source[position]
             if starts("//") {
+                let start = position
                 while position < source.count, source[position] != 10 { skip() }
+                comments += source[start..<position]
             } else if starts("/*") {
                 skipBlockComment()
             } else if byte == UInt8(ascii: "\"") || (byte == UInt8(ascii: "#") && hashesOpenString()) {

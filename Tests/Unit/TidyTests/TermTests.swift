@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Pages, help and messages use the terms of the table in CONTRIBUTING.md, and none that the table has retired.
+/// Pages, messages and code use the terms of the table in CONTRIBUTING.md, and none that the table has retired.
 @Suite("Terms")
 struct TermTests {
     private struct Retired {
@@ -45,6 +45,64 @@ struct TermTests {
         return words.indices.flatMap { index -> [String] in
             (retired[words[index]] ?? []).filter { words[index...].starts(with: $0.words) }
                 .map { "\"\($0.words.joined(separator: " "))\": write \"\($0.term)\"" }
+        }
+    }
+
+    /// The identifiers of a line of code, each with a space before every capital that follows a small letter or begins a word.
+    private static func identifiers(in line: String) -> [String] {
+        let isSmall = { (byte: UInt8) -> Bool in byte >= 97 && byte <= 122 }
+        return Array(line.utf8).split { !isSmall($0 | 32) }.map { name in
+            var spaced: [UInt8] = []
+            for index in name.indices {
+                let followsSmall = spaced.last.map(isSmall) == true
+                let precedesSmall = index + 1 < name.endIndex && isSmall(name[index + 1])
+                if !isSmall(name[index]), followsSmall || precedesSmall { spaced.append(32) }
+                spaced.append(name[index])
+            }
+            return String(decoding: spaced, as: UTF8.self)
+        }
+    }
+
+    @Test("a retired term is found in a part of an identifier, and in a comment of several lines")
+    func findsInCode() {
+        let code = SwiftCode("let isForGood = TAPFolder(renews, \"door\")  // for\n// ever, `--anew`")
+        #expect(code.lines.flatMap(Self.identifiers).flatMap(Self.findings).count == 2)
+        #expect(Self.findings(in: code.comments).count == 1)
+    }
+
+    /// A released flag or key keeps its spelling in a string literal, as in `.customLong("patience")`.
+    @Test("identifiers and the names of Swift files use no retired term")
+    func identifiers() {
+        let keys = Array(Set(Self.retired.values.joined().map { $0.words.joined() }))
+        for file in SourceTree.swift {
+            let lines = file.code.lines + [file.path]
+            // Splitting every line would take many times as long as these searches.
+            let text = lines.joined(separator: "\n").lowercased()
+            for key in keys where strstr(text, key) != nil {
+                for line in lines where strstr(line.lowercased(), key) != nil {
+                    for finding in Self.identifiers(in: line).flatMap(Self.findings) {
+                        Issue.record("\(file.path): \(finding), in: \(line)")
+                    }
+                }
+            }
+        }
+    }
+
+    @Test("comments and the sentences of tests use no retired term")
+    func comments() {
+        for file in SourceTree.swift {
+            var texts: [String] = [file.code.comments]
+            for marker in ["@Test(", "@Suite("] where file.path.hasPrefix("Tests/") {
+                for rest in file.text.components(separatedBy: marker).dropFirst() {
+                    let arguments: Substring = rest.drop(while: \.isWhitespace)
+                    guard arguments.hasPrefix("\"") else { continue }
+                    let sentence: Substring = arguments.dropFirst().prefix { $0 != "\"" }
+                    texts.append(String(sentence))
+                }
+            }
+            for finding in texts.flatMap(Self.findings) {
+                Issue.record("\(file.path): \(finding)")
+            }
         }
     }
 

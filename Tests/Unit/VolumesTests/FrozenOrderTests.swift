@@ -20,14 +20,15 @@ struct FrozenOrderTests {
         let text = "mesh: 1\nworkload: web\nimage: a\nvolumes: ['\(mount)', 'secrets.key:/key:ro']\n"
         let configuration = try ConfigurationCompiler.compile(Array(text.utf8), file: "web.yaml")
             .configuration
-        var workload = AppliedWorkload(configuration, source: "/web.yaml", folder: "/")
+        var workload = AppliedWorkload(configuration, source: "/web.yaml", directory: "/")
         workload.spec.files = [file("secrets.key"), file("data/rows")]
         return workload.spec(continuing: nil)
     }
 
     private func work(_ name: String, _ volumes: [String], on home: String) throws -> PlacedList.Work {
         var work = PlacedList.Work(try WorkloadName(argument: name))
-        (work.volumes, work.place.home) = (volumes, home)
+        work.volumes = volumes
+        work.placement.home = home
         return work
     }
 
@@ -35,7 +36,7 @@ struct FrozenOrderTests {
         ["a", "b"].map { name in
             var status = HostStatus(host: name, begun: 1)
             if name == running {
-                status.claims[Slot(spec.workload)] = .init(epoch: 1, version: 1, standing: .ready)
+                status.assignments[Slot(spec.workload)] = .init(epoch: 1, version: 1, standing: .ready)
             }
             return status
         }
@@ -61,27 +62,29 @@ struct FrozenOrderTests {
     @Test(
         "a disarmed order keeps its secrets and its launch, and is tied to the data only where it runs there")
     func disarmed() throws {
-        let (spec, db) = (try reader(), try work("db", ["default/data"], on: "a"))
+        let spec = try reader()
+        let db = try work("db", ["default/data"], on: "a")
         #expect(spec.frozenVolumes == ["default/data"] && spec.untiedVolumes == ["default/data"])
         for running in ["a", "b", "none"] {
             let next = FrozenOrders.disarmed(spec, among: [db], on: hosts(running: spec, on: running))
             #expect(next.files == [file("secrets.key")] && next.launchVersion == spec.launchVersion)
-            #expect(next.place.home == (running == "b" ? "" : "a"))
+            #expect(next.placement.home == (running == "b" ? "" : "a"))
             #expect(next.untiedVolumes == (running == "b" ? ["default/data"] : []))
             #expect(FrozenOrders.disarmed(next, among: [db], on: hosts(running: spec, on: running)) == next)
         }
         var leased = db
-        leased.place.data.takesOver = true
+        leased.placement.data.takesOver = true
         let next = FrozenOrders.disarmed(spec, among: [leased], on: hosts(running: spec, on: "a"))
-        #expect(next.frozenVolumes.isEmpty && next.place.home.isEmpty)
+        #expect(next.frozenVolumes.isEmpty && next.placement.home.isEmpty)
     }
 
     @Test("files of a volume that nothing writes stay, and a service that writes its own is tied to its host")
     func withoutOwner() throws {
-        let (spec, writer) = (try reader(), try reader("data:/data"))
+        let spec = try reader()
+        let writer = try reader("data:/data")
         #expect(FrozenOrders.disarmed(spec, among: [], on: hosts(running: spec, on: "b")) == spec)
         let next = FrozenOrders.disarmed(writer, among: [], on: hosts(running: writer, on: "b"))
-        #expect(next.frozenVolumes.isEmpty && next.place.home == "b" && next.volumes == ["default/data"])
+        #expect(next.frozenVolumes.isEmpty && next.placement.home == "b" && next.volumes == ["default/data"])
     }
 
     @Test("warnings are stored with an order, and change no version")

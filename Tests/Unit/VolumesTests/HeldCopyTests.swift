@@ -9,7 +9,7 @@ import Workloads
 @testable import HostSupport
 @testable import Volumes
 
-/// A volume, its snapshot and a copy of that, in a folder of their own.
+/// A volume, its snapshot and a copy of that, in a directory of their own.
 final class CopyScene {
     struct Cut: Error {}
 
@@ -17,12 +17,12 @@ final class CopyScene {
     let paths: MeshPaths
     var volume: String { top + "/data" }
     var snapshot: String { top + "/snapshot" }
-    var copy: String { SnapshotStore.folder(.copy, of: ["shop/data"], in: paths) }
+    var copy: String { SnapshotStore.directory(.copy, of: ["shop/data"], in: paths) }
 
     init() throws {
         paths = MeshPaths(runtime: top, state: top + "/state", config: top, cache: top)
-        for folder in [volume, snapshot + "/files"] {
-            try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+        for directory in [volume, snapshot + "/files"] {
+            try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         }
     }
 
@@ -41,7 +41,8 @@ final class CopyScene {
         _ = try scan.pass(mapped: [], until: .max)
         try scan.save()
         let index = try SnapshotStore.index(snapshot + "/index")
-        var (queue, count) = ([(UInt64, Int)](), 0)
+        var queue = [(UInt64, Int)]()
+        var count = 0
         try HeldCopy(of: ["shop/data"], paths).update(to: index.encoded()) { files in
             queue = files.flatMap { file in file.dropFirst().map { (file[0], Int($0)) } }
         } next: {
@@ -117,7 +118,7 @@ struct HeldCopyTests {
         let scene = try CopyScene()
         try scene.write("table", blocks: [1, 2, 3, 4, 5])
         #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 3) }
-        #expect(throws: Complaint.self) { try scene.send(isDamaged: true) }
+        #expect(throws: CommandError.self) { try scene.send(isDamaged: true) }
         #expect(try scene.send() == 2)
         #expect(try scene.copied() == scene.original())
     }
@@ -127,7 +128,8 @@ struct HeldCopyTests {
         let scene = try CopyScene()
         try scene.write("table", blocks: [1, 2])
         #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 1) }
-        let (record, later) = (VolumeRecord(volumes: ["shop/data"], epoch: 0), WallClock.now() + 3_601)
+        let record = VolumeRecord(volumes: ["shop/data"], epoch: 0)
+        let later = WallClock.now() + 3_601
         #expect(HeldCopy.abandoned(besides: [], scene.paths).isEmpty)
         #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
         #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [scene.copy])
@@ -143,7 +145,7 @@ struct HeldCopyTests {
         let file = SnapshotStore.file(
             try SnapshotStore.index(scene.copy + "/index").entries[1].node, in: scene.copy)
         #expect(rename(file, scene.top + "/away") == 0)
-        #expect(throws: Complaint.self) { try scene.send() }
+        #expect(throws: CommandError.self) { try scene.send() }
         #expect(rename(scene.top + "/away", file) == 0)
         let digest = BLAKE2b.hash(try SnapshotStore.index(scene.snapshot + "/index").encoded())
         #expect(try HeldCopy(of: ["shop/data"], scene.paths).has(digest))

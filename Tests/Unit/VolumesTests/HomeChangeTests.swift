@@ -12,9 +12,11 @@ struct HomeChangeTests {
     private func spec(home: String, epoch: UInt64 = 0, takesOver: Bool = true) throws -> WorkloadSpec {
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "",
-            folder: "/")
+            directory: "/")
         spec.volumes = ["shop/data", "shop/log"]
-        (spec.place.home, spec.place.data.epoch, spec.place.data.takesOver) = (home, epoch, takesOver)
+        spec.placement.home = home
+        spec.placement.data.epoch = epoch
+        spec.placement.data.takesOver = takesOver
         return spec
     }
 
@@ -27,13 +29,14 @@ struct HomeChangeTests {
 
     @Test("a lease keeps its origin through all later orders, and another home gets another epoch")
     func origin() throws {
-        #expect(try sent(try spec(home: "a", takesOver: false), after: nil).place.data == DataSettings())
+        #expect(try sent(try spec(home: "a", takesOver: false), after: nil).placement.data == DataSettings())
         let first = try sent(try spec(home: "a"), after: nil)
-        #expect(first.place.data.lease?.host == "a")
+        #expect(first.placement.data.lease?.host == "a")
         let off = try sent(try spec(home: "b", takesOver: false), after: first)
-        #expect(off.place.data.lease == nil && off.place.data.epoch == 1)
+        #expect(off.placement.data.lease == nil && off.placement.data.epoch == 1)
         #expect(
-            try sent(try spec(home: "b", epoch: 1), after: off).place.data.lease == first.place.data.lease)
+            try sent(try spec(home: "b", epoch: 1), after: off).placement.data.lease
+                == first.placement.data.lease)
         #expect(first.version(turn: 0) == off.version(turn: 0))
     }
 
@@ -62,8 +65,10 @@ struct HomeChangeTests {
     func age(lead: Int) throws {
         var copy = VolumeRecord(volumes: ["shop/data"], epoch: 1)
         let moment = 1_000_000_000
-        (copy.source, copy.time) = ("a", UInt64(moment + lead))
-        (copy.sourceClock, copy.ownClock) = (copy.time + 2_000, UInt64(moment + 2_000))
+        copy.source = "a"
+        copy.time = UInt64(moment + lead)
+        copy.sourceClock = copy.time + 2_000
+        copy.ownClock = UInt64(moment + 2_000)
         copy.takeover = copy.takeover(at: UInt64(moment + 42_000))
         #expect(copy.takeover?.copyAge == 42_000)
         #expect(try VolumeRecord(copy.item) == copy)

@@ -14,7 +14,7 @@ private final class Cluster {
     static let segmentBytes = 1 << 20
     let scene: CopyScene
     let live: LiveCluster
-    var folder: String { scene.volume + "/pg" }
+    var directory: String { scene.volume + "/pg" }
     var log: HeldLog { get throws { try HeldLog(of: ["shop/data"], scene.paths) } }
     var told: UInt64 { VolumeRecords(paths: scene.paths).copies(of: ["shop/data"])[0].time }
 
@@ -23,27 +23,27 @@ private final class Cluster {
         live = LiveCluster(in: [scene.volume])
         for name in ["global", "pg_wal"] {
             try FileManager.default.createDirectory(
-                atPath: "\(folder)/\(name)", withIntermediateDirectories: true)
+                atPath: "\(directory)/\(name)", withIntermediateDirectories: true)
         }
         try start(at: 1)
         try checkpoint(page: 128)
         try write(128...129)
-        // The folder's own time must lie before the snapshot.
+        // The directory's own time must lie before the snapshot.
         usleep(50_000)
         try snapshot()
     }
 
     func start(at time: Int) throws {
-        try Data("7\n/pg\n\(time)\n".utf8).write(to: URL(filePath: folder + "/postmaster.pid"))
+        try Data("7\n/pg\n\(time)\n".utf8).write(to: URL(filePath: directory + "/postmaster.pid"))
     }
 
     func checkpoint(page: Int, level: UInt32 = 1) throws {
         try Data(PostgresLogTests.control(checkpoint: page * PostgresLog.pageBytes + 40, level: level))
-            .write(to: URL(filePath: folder + "/global/pg_control"))
+            .write(to: URL(filePath: directory + "/global/pg_control"))
     }
 
     func segment(_ number: Int) -> String {
-        "\(folder)/pg_wal/" + String(format: "%08X%08X%08X", 1, 0, number)
+        "\(directory)/pg_wal/" + String(format: "%08X%08X%08X", 1, 0, number)
     }
 
     func write(_ pages: ClosedRange<Int>, filled: Int = 100) throws {
@@ -185,7 +185,7 @@ struct PostgresLogTests {
         let position = try cluster.log.position
         var batch = cluster.live.batch(from: position)
         batch.pages.remove(at: 1)
-        #expect(throws: Complaint.self) { try cluster.log.append(batch) }
+        #expect(throws: CommandError.self) { try cluster.log.append(batch) }
         #expect(try cluster.log.position == position)
     }
 }

@@ -10,7 +10,7 @@ struct ResticCommandTests {
             "no such pack\nmain.load\n\tmain.go:40\nruntime.goexit\n\truntime/asm_amd64.s:1594\n",
             "a warning\nFatal: no such pack\nsome advice\n", "a warning\nno such pack\n",
         ])
-    func cause(complaints: String) {
-        #expect(ResticCommand.cause(in: complaints) == "no such pack")
+    func cause(errorOutput: String) {
+        #expect(ResticCommand.cause(in: errorOutput) == "no such pack")
     }
 }

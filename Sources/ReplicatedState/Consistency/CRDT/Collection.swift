@@ -13,18 +13,18 @@ struct CellCollection<Value: CellValue>: Sendable {
 
     /// Changes one cell, which is made if there is none, and taken away once it is empty.
     mutating func change(_ name: ByteString, _ body: (inout Cell<Value>) -> Void) {
-        guard let place = cells.index(forKey: name) else {
+        guard let index = cells.index(forKey: name) else {
             var cell = Cell<Value>.many(.init())
             body(&cell)
             if !cell.isEmpty { insert(name, cell) }
             return
         }
-        count(cells.values[place], -1)
-        body(&cells.values[place])
-        if cells.values[place].isEmpty {
-            cells.remove(at: place)
+        count(cells.values[index], -1)
+        body(&cells.values[index])
+        if cells.values[index].isEmpty {
+            cells.remove(at: index)
         } else {
-            count(cells.values[place], 1)
+            count(cells.values[index], 1)
         }
     }
 
@@ -47,7 +47,8 @@ struct CellCollection<Value: CellValue>: Sendable {
         var changed: [ByteString] = []
         let old = cells
         cells = [:]
-        (hollow, compound) = (0, 0)
+        hollow = 0
+        compound = 0
         for (name, cell) in old {
             if case .one(let register) = cell {
                 if !context.covers(register.dot) {

@@ -18,8 +18,8 @@ extension Entry.Contents {
             out.byte(Part.list.rawValue)
             out.unsigned(UInt64(list.count))
             for element in list.elements {
-                out.unsigned(UInt64(element.place.count))
-                for step in element.place.steps {
+                out.unsigned(UInt64(element.position.count))
+                for step in element.position.steps {
                     out.signed(step.digit)
                     out.dot(step.dot)
                     out.unsigned(step.offset)
@@ -82,10 +82,12 @@ extension CompactWriter {
 
 extension CompactReader {
     fileprivate mutating func dot(_ table: [ReplicaID]) throws(CompactError) -> LocalDot {
-        let place = try unsigned()
-        guard place < UInt64(table.count) else { throw .unknown(what: "replica", value: place) }
-        guard table[Int(place)] != ReplicaTable.nobody else { throw .unknown(what: "replica", value: place) }
-        return LocalDot(Int(place), try counter())
+        let position = try unsigned()
+        guard position < UInt64(table.count) else { throw .unknown(what: "replica", value: position) }
+        guard table[Int(position)] != ReplicaTable.nobody else {
+            throw .unknown(what: "replica", value: position)
+        }
+        return LocalDot(Int(position), try counter())
     }
 }
 
@@ -176,15 +178,15 @@ extension ListContent {
         let count = try reader.count(of: "elements", least: 6)
         var elements: [Element] = []
         for _ in 0..<count {
-            var steps: [ListPlace.Step] = []
+            var steps: [ListPosition.Step] = []
             for _ in 0..<(try reader.count(of: "steps", least: 4)) {
                 let digit = try reader.signed()
                 let dot = try reader.dot(table)
-                steps.append(ListPlace.Step(digit: digit, dot: dot, offset: try reader.unsigned()))
+                steps.append(ListPosition.Step(digit: digit, dot: dot, offset: try reader.unsigned()))
             }
             guard !steps.isEmpty else { throw .notCanonical(at: reader.offset) }
             let cell = try Cell(from: &reader, table, StateValues.string)
-            elements.append(Element(place: ListPlace(steps), cell: cell))
+            elements.append(Element(position: ListPosition(steps), cell: cell))
         }
         self.init(elements)
     }

@@ -41,7 +41,8 @@ package struct DeltaLog: Sendable {
         guard origin < origins.count else { return nil }
         let records = origins[origin].records[origins[origin].head...]
         guard let first = records.first, first.from <= counter else { return nil }
-        var (low, high) = (records.startIndex, records.endIndex)
+        var low = records.startIndex
+        var high = records.endIndex
         while low < high {
             let middle = (low + high) / 2
             if records[middle].to < counter { low = middle + 1 } else { high = middle }

@@ -129,7 +129,7 @@ extension Entry {
         for cell in box.contents.scores.cells.values { cell.forEachDot(body) }
         for cell in box.contents.entries.cells.values { cell.forEachDot(body) }
         for element in box.contents.list.elements {
-            for step in element.place.steps { body(step.dot) }
+            for step in element.position.steps { body(step.dot) }
             element.cell.forEachDot(body)
         }
     }

@@ -32,7 +32,7 @@ extension Entry.Contents {
             if after != nil, expiry == hidden { return }
             hiddenAt = nil
         }
-        var isAnew = false
+        var isReimported = false
         switch (before, after) {
         case (nil, nil): return
         case (_?, nil):
@@ -40,15 +40,15 @@ extension Entry.Contents {
             return
         case (nil, let shown?):
             show(shown, of: key, change.replicas, &mutations)
-            isAnew = true
+            isReimported = true
         case (let old?, let shown?) where old != shown:
             mutations.append(.delete(key))
             show(shown, of: key, change.replicas, &mutations)
-            isAnew = true
+            isReimported = true
         case (_?, let shown?):
             mutations += fine.filter { $0.contentKind == shown }
         }
-        if isAnew ? expiry != .never : expiry != expiryBefore {
+        if isReimported ? expiry != .never : expiry != expiryBefore {
             mutations.append(.setExpiry(key, expiry.time))
         }
     }
@@ -90,7 +90,9 @@ extension Entry.Contents {
 
 extension Entry.Contents {
     private mutating func perform(_ change: Change, _ mutations: inout [Mutation]) {
-        let (key, context, dot) = (change.operation.key, change.context, change.dot)
+        let key = change.operation.key
+        let context = change.context
+        let dot = change.dot
         if change.operation.isFresh { removeExpiry(context) }
         switch change.operation.action {
         case .deleteAll, .delete, .expire: removeAll(change, &mutations)
@@ -146,7 +148,9 @@ extension Entry.Contents {
     }
 
     private mutating func removeAll(_ change: Change, _ mutations: inout [Mutation]) {
-        let (key, context, replicas) = (change.operation.key, change.context, change.replicas)
+        let key = change.operation.key
+        let context = change.context
+        let replicas = change.replicas
         removeExpiry(context)
         if string != nil { changeString(change, &mutations) { $0.remove(context) } }
         for field in hash.removeAll(context, reports: change.reports) {

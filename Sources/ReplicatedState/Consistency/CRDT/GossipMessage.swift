@@ -21,8 +21,8 @@ enum GossipMessage: Hashable, Sendable {
     /// The stream of what was taken of the receiver's state is wanted from here on.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StatePiece)
-    /// The receiver's digest isn't taken, under the name that it said; for good: no later epoch's would be.
-    case refused(ReplicaID, isForGood: Bool)
+    /// The receiver's digest isn't taken, under the name that it said; permanently: no later epoch's would be.
+    case refused(ReplicaID, isPermanent: Bool)
 
     /// Who the sender is and what it has seen.
     struct Digest: Hashable, Sendable {
@@ -121,9 +121,9 @@ extension GossipMessage {
             out.fixed(piece.session)
             out.unsigned(piece.offset)
             out.bytes += piece.bytes
-        case .refused(let replica, let isForGood):
+        case .refused(let replica, let isPermanent):
             out.byte(Kind.refused.rawValue)
-            replica.encode(into: &out, isMarked: isForGood)
+            replica.encode(into: &out, isMarked: isPermanent)
         }
         return out.bytes
     }
@@ -152,12 +152,14 @@ extension GossipMessage {
         case .stateWanted:
             self = .stateWanted(session: try reader.fixed(), offset: try reader.unsigned())
         case .rangesAsked:
-            let (session, round) = (try reader.fixed(), try reader.unsigned())
+            let session = try reader.fixed()
+            let round = try reader.unsigned()
             var questions: [RangeQuestion] = []
             while reader.remaining > 0 { questions.append(try RangeQuestion(from: &reader)) }
             self = .rangesAsked(session: session, round: round, questions)
         case .rangesAnswered:
-            let (session, round) = (try reader.fixed(), try reader.unsigned())
+            let session = try reader.fixed()
+            let round = try reader.unsigned()
             var answers: [RangeAnswer] = []
             for byte in try reader.take(reader.remaining) {
                 guard let answer = RangeAnswer(rawValue: byte) else {
@@ -174,8 +176,8 @@ extension GossipMessage {
             guard !bytes.isEmpty else { throw .truncated(at: reader.offset) }
             self = .statePiece(StatePiece(session: session, offset: offset, bytes: bytes))
         case .refused:
-            let (replica, isForGood) = try ReplicaID.marked(from: &reader)
-            self = .refused(replica, isForGood: isForGood)
+            let (replica, isPermanent) = try ReplicaID.marked(from: &reader)
+            self = .refused(replica, isPermanent: isPermanent)
         }
         try reader.finish()
     }

@@ -179,10 +179,10 @@ extension StateGossip {
 }
 
 extension ReplicatedStore {
-    func counter(of replica: ReplicaID) -> UInt64 { replicas.place(of: replica).map { seen[$0] } ?? 0 }
+    func counter(of replica: ReplicaID) -> UInt64 { replicas.position(of: replica).map { seen[$0] } ?? 0 }
 
     func records(of replica: ReplicaID, from counter: UInt64) -> ArraySlice<DeltaLog.Record>? {
-        replicas.place(of: replica).flatMap { log.records(of: $0, from: counter) }
+        replicas.position(of: replica).flatMap { log.records(of: $0, from: counter) }
     }
 }
 
@@ -198,7 +198,9 @@ struct PartAssembly: Sendable {
     mutating func add(_ part: GossipMessage.Part) -> [UInt8]? {
         if origin != part.origin || from != part.from || total != part.total {
             self = PartAssembly()
-            (origin, from, total) = (part.origin, part.from, part.total)
+            origin = part.origin
+            from = part.from
+            total = part.total
         }
         guard part.offset >= UInt64(bytes.count), !waiting.contains(part) else { return nil }
         let held = waiting.reduce(0) { $0 + $1.bytes.count }

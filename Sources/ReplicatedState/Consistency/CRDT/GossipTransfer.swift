@@ -64,7 +64,8 @@ extension StateGossip {
         if fetch.comparison.isFinished {
             send(.stateWanted(session: fetch.session, offset: fetch.offset), index, &effects)
         } else {
-            let (round, asked) = (fetch.comparison.round, fetch.comparison.asked)
+            let round = fetch.comparison.round
+            let asked = fetch.comparison.asked
             send(.rangesAsked(session: fetch.session, round: round, asked), index, &effects)
         }
     }

@@ -1,12 +1,12 @@
 /// The elements of a list, in the order of their places, found by place and by index in O(log n).
 ///
 /// They lie in leaves of at most `leafMaximum`; a binary indexed tree counts the elements of the leaves. An
-/// insertion moves one leaf's elements; a split or a merge, which comes once in many insertions, counts anew.
+/// insertion moves one leaf's elements; a split or a merge, which comes once in many insertions, counts again.
 struct ListContent: Sendable {
     static let leafMaximum = 128
 
     struct Element: Sendable {
-        var place: ListPlace
+        var position: ListPosition
         var cell: Cell<ByteString>
     }
 
@@ -48,33 +48,33 @@ extension ListContent {
     mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
         switch change.operation.action {
         case .insert(let path, let values):
-            guard let place = ListPlace(path, change.replicas) else { return }
+            guard let position = ListPosition(path, change.replicas) else { return }
             for (distance, value) in values.enumerated() {
                 let register = Register(dot: change.dot, time: change.time, value: value)
-                put(register, at: place.advanced(by: distance), change, &mutations)
+                put(register, at: position.advanced(by: distance), change, &mutations)
             }
         case .setElement(let path, let value):
-            guard let place = ListPlace(path, change.replicas) else { return }
-            put(Register(dot: change.dot, time: change.time, value: value), at: place, change, &mutations)
+            guard let position = ListPosition(path, change.replicas) else { return }
+            put(Register(dot: change.dot, time: change.time, value: value), at: position, change, &mutations)
         case .removeElements(let paths):
             for path in paths {
-                guard let place = ListPlace(path, change.replicas) else { continue }
-                remove(place, change, &mutations)
+                guard let position = ListPosition(path, change.replicas) else { continue }
+                remove(position, change, &mutations)
             }
         default: break
         }
     }
 
     private mutating func put(
-        _ register: Register<ByteString>, at place: ListPlace, _ change: Change,
+        _ register: Register<ByteString>, at position: ListPosition, _ change: Change,
         _ mutations: inout [Mutation]
     ) {
         let key = change.operation.key
-        let (leaf, offset, isThere) = search(place, ListOrder(replicas: change.replicas))
+        let (leaf, offset, isThere) = search(position, ListOrder(replicas: change.replicas))
         guard isThere else {
-            insert(Element(place: place, cell: .one(register)), leaf, offset)
+            insert(Element(position: position, cell: .one(register)), leaf, offset)
             if change.reports {
-                mutations.noteInsertion(key, index(of: place, change.replicas), register.value)
+                mutations.noteInsertion(key, index(of: position, change.replicas), register.value)
             }
             return
         }
@@ -85,8 +85,8 @@ extension ListContent {
         mutations.append(.setElement(key, index: counts.before(leaf) + offset, after))
     }
 
-    private mutating func remove(_ place: ListPlace, _ change: Change, _ mutations: inout [Mutation]) {
-        let (leaf, offset, isThere) = search(place, ListOrder(replicas: change.replicas))
+    private mutating func remove(_ position: ListPosition, _ change: Change, _ mutations: inout [Mutation]) {
+        let (leaf, offset, isThere) = search(position, ListOrder(replicas: change.replicas))
         guard isThere else { return }
         let before = leaves[leaf][offset].cell.winner(change.replicas)?.value
         leaves[leaf][offset].cell.remove(change.context)
@@ -126,26 +126,38 @@ extension ListContent {
 
 extension ListContent {
     /// Where the place is, or would be inserted.
-    private func search(_ place: ListPlace, _ order: ListOrder) -> (leaf: Int, offset: Int, isThere: Bool) {
+    private func search(_ position: ListPosition, _ order: ListOrder) -> (
+        leaf: Int, offset: Int, isThere: Bool
+    ) {
         // The last leaf that doesn't begin behind the place.
-        var (low, high) = (0, leaves.count)
+        var low = 0
+        var high = leaves.count
         while low < high {
             let middle = (low + high) / 2
-            if order.precedes(place, leaves[middle][0].place) { high = middle } else { low = middle + 1 }
+            if order.precedes(position, leaves[middle][0].position) {
+                high = middle
+            } else {
+                low = middle + 1
+            }
         }
         guard low > 0 else { return (0, 0, false) }
         let leaf = low - 1
-        (low, high) = (0, leaves[leaf].count)
+        low = 0
+        high = leaves[leaf].count
         while low < high {
             let middle = (low + high) / 2
-            if order.precedes(leaves[leaf][middle].place, place) { low = middle + 1 } else { high = middle }
+            if order.precedes(leaves[leaf][middle].position, position) {
+                low = middle + 1
+            } else {
+                high = middle
+            }
         }
-        let isThere = low < leaves[leaf].count && order.compare(leaves[leaf][low].place, place) == 0
+        let isThere = low < leaves[leaf].count && order.compare(leaves[leaf][low].position, position) == 0
         return (leaf, low, isThere)
     }
 
-    private func index(of place: ListPlace, _ replicas: ReplicaTable) -> Int {
-        let (leaf, offset, _) = search(place, ListOrder(replicas: replicas))
+    private func index(of position: ListPosition, _ replicas: ReplicaTable) -> Int {
+        let (leaf, offset, _) = search(position, ListOrder(replicas: replicas))
         return counts.before(leaf) + offset
     }
 
@@ -244,19 +256,19 @@ struct IndexedCounts: Sendable {
     }
 
     /// Which count the `index`th of all lies in, and where.
-    func locate(_ index: Int) -> (place: Int, offset: Int) {
-        var place = 0
+    func locate(_ index: Int) -> (position: Int, offset: Int) {
+        var position = 0
         var rest = index
         var step = 1
         while step * 2 <= tree.count { step *= 2 }
         while step > 0 {
-            let next = place + step
+            let next = position + step
             if next <= tree.count, tree[next - 1] <= rest {
                 rest -= tree[next - 1]
-                place = next
+                position = next
             }
             step /= 2
         }
-        return (place, rest)
+        return (position, rest)
     }
 }

@@ -1,4 +1,4 @@
-// Where the elements of a list stand, for good and at every replica.
+// Where the elements of a list stand, permanently and at every replica.
 //
 // Theory of operation
 //
@@ -12,7 +12,7 @@
 //   count `offset`, so that two concurrent runs never interleave.
 
 /// A `ListPath` with the dots of one store.
-struct ListPlace: Sendable {
+struct ListPosition: Sendable {
     struct Step: Sendable {
         var digit: Int64
         var dot: LocalDot
@@ -52,7 +52,7 @@ struct ListPlace: Sendable {
     var steps: [Step] { [first] + (rest ?? []) }
 
     /// The place `distance` further on in the same run.
-    func advanced(by distance: Int) -> ListPlace {
+    func advanced(by distance: Int) -> ListPosition {
         var copy = self
         if let last = rest?.indices.last {
             copy.rest?[last].offset &+= UInt64(distance)
@@ -74,10 +74,10 @@ struct ListPlace: Sendable {
 struct ListOrder {
     let replicas: ReplicaTable
 
-    func precedes(_ left: ListPlace, _ right: ListPlace) -> Bool { compare(left, right) < 0 }
+    func precedes(_ left: ListPosition, _ right: ListPosition) -> Bool { compare(left, right) < 0 }
 
     /// Below zero, zero, above zero: as the left place stands before, at or behind the right.
-    func compare(_ left: ListPlace, _ right: ListPlace) -> Int {
+    func compare(_ left: ListPosition, _ right: ListPosition) -> Int {
         for index in 0..<min(left.count, right.count) {
             let order = compare(left[index], right[index])
             if order != 0 { return order }
@@ -85,7 +85,7 @@ struct ListOrder {
         return left.count - right.count
     }
 
-    private func compare(_ left: ListPlace.Step, _ right: ListPlace.Step) -> Int {
+    private func compare(_ left: ListPosition.Step, _ right: ListPosition.Step) -> Int {
         if left.digit != right.digit { return left.digit < right.digit ? -1 : 1 }
         if left.dot != right.dot { return replicas.dot(left.dot) < replicas.dot(right.dot) ? -1 : 1 }
         if left.offset != right.offset { return left.offset < right.offset ? -1 : 1 }
@@ -94,15 +94,15 @@ struct ListOrder {
 
     /// A place between two neighbours, nil at an end, for what is inserted at `time` by the change `dot`.
     func between(
-        _ left: ListPlace?, _ right: ListPlace?, _ dot: LocalDot, _ time: HybridTime
-    ) -> ListPlace {
+        _ left: ListPosition?, _ right: ListPosition?, _ dot: LocalDot, _ time: HybridTime
+    ) -> ListPosition {
         let now = Int64(truncatingIfNeeded: time.raw)
         guard let left else {
             let digit = right.map { min($0.first.digit &- 1, 0 &- now) } ?? now
-            return ListPlace(first: .init(digit: digit, dot: dot, offset: 0))
+            return ListPosition(first: .init(digit: digit, dot: dot, offset: 0))
         }
         guard let right else {
-            return ListPlace(first: .init(digit: max(left.first.digit &+ 1, now), dot: dot, offset: 0))
+            return ListPosition(first: .init(digit: max(left.first.digit &+ 1, now), dot: dot, offset: 0))
         }
         var common = 0
         while common < min(left.count, right.count), compare(left[common], right[common]) == 0 { common += 1 }
@@ -116,6 +116,6 @@ struct ListOrder {
         } else {
             steps.append(.init(digit: 0, dot: dot, offset: 0))
         }
-        return ListPlace(steps)
+        return ListPosition(steps)
     }
 }

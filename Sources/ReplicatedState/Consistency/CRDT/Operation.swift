@@ -72,7 +72,7 @@ struct Operation: Hashable, Sendable {
     var action: Action
 }
 
-/// Where an element of a list stands, for good; see `ListOrder`.
+/// Where an element of a list stands, permanently; see `ListOrder`.
 struct ListPath: Hashable, Sendable {
     struct Step: Hashable, Sendable {
         var digit: Int64

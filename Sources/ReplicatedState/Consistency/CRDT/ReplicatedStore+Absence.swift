@@ -31,14 +31,14 @@ struct Absences: Sendable {
 
     mutating func note(_ absent: [Int], at time: MonotonicTime) {
         var now: [Int: MonotonicTime] = [:]
-        for place in absent { now[place] = since[place] ?? time }
+        for position in absent { now[position] = since[position] ?? time }
         since = now
-        away = Set(now.filter { time - $0.value >= Limits.replicaReturnSpan }.keys)
+        away = Set(now.filter { time - $0.value >= Limits.replicaReturnDuration }.keys)
     }
 
-    mutating func forget(_ place: Int) {
-        since[place] = nil
-        away.remove(place)
+    mutating func forget(_ index: Int) {
+        since[index] = nil
+        away.remove(index)
     }
 }
 
@@ -55,7 +55,7 @@ extension ReplicatedStore {
 
     /// A replica has said that nothing comes of it after this change.
     mutating func hearFarewell(of replica: ReplicaID, after counter: UInt64, at time: MonotonicTime) {
-        guard let place = replicas.place(of: replica), place != 0, isLive(place),
+        guard let position = replicas.position(of: replica), position != 0, isLive(position),
             absences.farewells[replica]?.counter != counter
         else { return }
         absences.farewells[replica] = Absences.Farewell(counter: counter, time: time)
@@ -68,18 +68,18 @@ extension ReplicatedStore {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
-            // One that has begun anew, or that somebody has given up, is known to have left.
-            guard let place = replicas.place(of: name), isLive(place), isLastName(place),
-                seen[place] <= farewell.counter
+            // One that has begun again, or that somebody has given up, is known to have left.
+            guard let position = replicas.position(of: name), isLive(position), isLastName(position),
+                seen[position] <= farewell.counter
             else {
                 absences.farewells[name] = nil
                 continue
             }
-            guard absences.since[place] != nil, time - farewell.time >= Limits.replicaReturnSpan,
-                seen[place] == farewell.counter
+            guard absences.since[position] != nil, time - farewell.time >= Limits.replicaReturnDuration,
+                seen[position] == farewell.counter
             else { continue }
             absences.farewells[name] = nil
-            close(place)
+            close(position)
             ended.append(name)
         }
         return ended
@@ -87,7 +87,7 @@ extension ReplicatedStore {
 
     /// As the durable log has it.
     mutating func recoverEnd(of replica: ReplicaID) {
-        if let place = replicas.place(of: replica), place != 0, isLive(place) { close(place) }
+        if let position = replicas.position(of: replica), position != 0, isLive(position) { close(position) }
     }
 
     /// Those that aren't waited for by their own word, and how many changes they have made. It isn't known yet that
@@ -99,26 +99,26 @@ extension ReplicatedStore {
 
     /// Whether a peer takes nothing of the replica any more.
     func knows(_ peer: ReplicaID, endOf replica: ReplicaID) -> Bool {
-        guard let place = replicas.place(of: peer), let other = replicas.place(of: replica) else {
+        guard let position = replicas.position(of: peer), let other = replicas.position(of: replica) else {
             return false
         }
-        return closings[place]?[other] != nil
+        return closings[position]?[other] != nil
     }
 
     // MARK: Last names
 
     /// No later epoch of it is known.
-    private func isLastName(_ place: Int) -> Bool {
-        let name = replicas.names[place]
+    private func isLastName(_ index: Int) -> Bool {
+        let name = replicas.names[index]
         return !replicas.names.contains { name.isSucceeded(by: $0) }
     }
 
     /// It has ended, and nobody has said that it won't come back.
-    func mayReturn(_ place: Int) -> Bool {
-        guard place != 0, isLastName(place), !removed.contains(replicas.names[place].hash) else {
+    func mayReturn(_ index: Int) -> Bool {
+        guard index != 0, isLastName(index), !removed.contains(replicas.names[index].hash) else {
             return false
         }
-        switch standings[place] {
+        switch standings[index] {
         case .left, .sealed: return true
         // Whoever was forgotten before the horizon is refused anyway.
         case .retired(let time): return time > horizon
@@ -127,15 +127,15 @@ extension ReplicatedStore {
     }
 
     /// Whether nothing else is known here of the replica, in no epoch.
-    func isOnlyName(_ place: Int) -> Bool {
-        let hash = replicas.names[place].hash
+    func isOnlyName(_ index: Int) -> Bool {
+        let hash = replicas.names[index].hash
         return replicas.names.count { $0.hash == hash } == 1
     }
 }
 
 extension Limits {
     /// What a replica has to come back before others wait for it no longer, or keep less for it.
-    static let replicaReturnSpan = MonotonicTime.Span.seconds(10)
+    static let replicaReturnDuration = MonotonicTime.Duration.seconds(10)
     /// Changes that are kept, as they lie in memory, where only replicas lack them that are away.
     static let absentLogBytesMaximum = 4 << 20
     /// How many more changes a replica without others keeps until it looks for those that nobody needs.

@@ -29,7 +29,7 @@ extension ReplicatedStore {
     ) {
         if case .returns(let shown, let expiry) = amendment {
             guard expiry == .never || expiry.milliseconds > draft.now.wall.milliseconds else { return }
-            // Of another type it has begun anew.
+            // Of another type it has begun again.
             guard kind == nil || kind == shown.first?.contentKind else { return }
             return bringBack(key, shown, expiry, &draft, &mutations)
         }
@@ -113,7 +113,8 @@ extension ReplicatedStore {
     private func missing(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
         let left = entries[key]?.contents.list.shown(replicas) ?? []
         var insertions: [Mutation] = []
-        var (index, next) = (0, 0)
+        var index = 0
+        var next = 0
         var run: [ByteString] = []
         func close() {
             if !run.isEmpty { insertions.append(.insertElements(key, index: index - run.count, run)) }
@@ -150,33 +151,35 @@ extension ReplicatedStore {
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
-    /// What was written anew gives way to what others have and it would add to.
+    /// What was rewritten gives way to what others have and it would add to.
     private mutating func yield(_ key: ByteString, _ draft: inout Draft, _ mutations: inout [Mutation]) {
-        for mutation in withoutAnew(key) { commit(mutation, &draft) }
+        for mutation in withoutReimported(key) { commit(mutation, &draft) }
         show(key, &mutations)
     }
 
-    private func withoutAnew(_ key: ByteString) -> [Mutation] {
+    private func withoutReimported(_ key: ByteString) -> [Mutation] {
         guard let contents = entries[key]?.contents else { return [] }
         var others: [Mutation] = []
-        if let value = contents.string?.withoutAnew(replicas)?.shown(replicas) {
+        if let value = contents.string?.withoutReimported(replicas)?.shown(replicas) {
             others.append(.setString(key, value))
         }
         for field in contents.hash.names {
-            guard let value = contents.hash[field]?.withoutAnew(replicas)?.shown(replicas) else { continue }
+            guard let value = contents.hash[field]?.withoutReimported(replicas)?.shown(replicas) else {
+                continue
+            }
             others.append(.setField(key, field: field, value))
         }
         for member in contents.scores.names {
-            guard let score = contents.scores[member]?.withoutAnew(replicas)?.shown(replicas) else {
+            guard let score = contents.scores[member]?.withoutReimported(replicas)?.shown(replicas) else {
                 continue
             }
             others.append(.setScore(key, member: member, score))
         }
         let elements = contents.list.elements
         for index in elements.indices.reversed() {
-            let isAnew =
-                elements[index].cell.winner(replicas).map { $0.time.isAnew && isOwn($0.dot) } ?? false
-            if isAnew { others.append(.removeElements(key, index: index, count: 1)) }
+            let isReimported =
+                elements[index].cell.winner(replicas).map { $0.time.isReimported && isOwn($0.dot) } ?? false
+            if isReimported { others.append(.removeElements(key, index: index, count: 1)) }
         }
         return others
     }

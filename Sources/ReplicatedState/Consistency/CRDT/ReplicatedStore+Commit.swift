@@ -40,9 +40,9 @@ extension ReplicatedStore {
     /// them away: while what a command has touched is still in the processor's cache. Until the commit they are
     /// unseen: nothing tells of them.
     ///
-    /// - Parameter places: guesses at the first keys' indices, each of which saves a lookup where it is right.
+    /// - Parameter positions: guesses at the first keys' indices, each of which saves a lookup where it is right.
     mutating func absorb(
-        _ mutations: inout [Mutation], likelyAt places: ContiguousArray<Int> = [], at now: Now
+        _ mutations: inout [Mutation], likelyAt positions: ContiguousArray<Int> = [], at now: Now
     ) {
         guard case .setString? = mutations.first, corrections.isEmpty else { return }
         if open == nil { open = newDraft(at: now) }
@@ -52,14 +52,14 @@ extension ReplicatedStore {
             var mutation = Mutation.deleteAll
             swap(&mutation, &mutations[count])
             guard case .setString(let key, let value) = mutation else { break }
-            let guess = count < places.count ? places[count] : Int.max
-            let place = guess < entries.count && entries[guess].key == key ? guess : entries.index(of: key)
-            guard isPlain(place), open!.strings.bytes.count + key.count + value.count <= 1 << 20 else {
+            let guess = count < positions.count ? positions[count] : Int.max
+            let position = guess < entries.count && entries[guess].key == key ? guess : entries.index(of: key)
+            guard isPlain(position), open!.strings.bytes.count + key.count + value.count <= 1 << 20 else {
                 mutations[count] = .setString(key, value)
                 break
             }
             let dot = LocalDot(0, seen[0] + UInt64(open!.stringCount) + 1)
-            ReplicatedStore.put(key, value, at: place, isFresh: true, dot, &entries, &open!)
+            ReplicatedStore.put(key, value, at: position, isFresh: true, dot, &entries, &open!)
             count += 1
         }
         if count == mutations.count {
@@ -132,7 +132,7 @@ extension ReplicatedStore {
         let count = draft.stringCount + draft.operations.count
         guard count > 0 else { return nil }
         if birth.raw == 0 { birth = draft.time }
-        let dependencies = takeNews()
+        let dependencies = takeUpdates()
         let delta = Delta(
             origin: replica, from: draft.from, time: draft.time, dependencies: dependencies,
             operations: draft.operations, namesOthers: draft.namesOthers
@@ -167,10 +167,10 @@ extension ReplicatedStore {
         }
     }
 
-    private mutating func takeNews() -> VersionVector {
+    private mutating func takeUpdates() -> VersionVector {
         var dependencies = VersionVector()
-        for place in news { dependencies[replicas.names[place]] = seen[place] }
-        news.removeAll(keepingCapacity: true)
+        for position in advancedReplicas { dependencies[replicas.names[position]] = seen[position] }
+        advancedReplicas.removeAll(keepingCapacity: true)
         return dependencies
     }
 
@@ -201,7 +201,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// A key that is hidden, or new to the keyspace, begins anew.
+    /// A key that is hidden, or new to the keyspace, begins again.
     ///
     /// - Returns: Whether there is nothing of the key that the keyspace knows.
     private mutating func prepare(_ key: ByteString, _ draft: inout Draft) -> Bool {
@@ -243,15 +243,15 @@ extension ReplicatedStore {
 extension ReplicatedStore {
     /// The commonest change of all, and so with the fewest steps.
     ///
-    /// - Parameter isWhole: SET, after which a key without a time to live is there for good; see `wasWhole`.
+    /// - Parameter isWhole: SET, after which a key without a time to live is there permanently; see `wasWhole`.
     private mutating func commitString(
         _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout Draft
     ) {
-        let place = entries.index(of: key)
-        if isPlain(place) {
+        let index = entries.index(of: key)
+        if isPlain(index) {
             seen[0] += 1
             return ReplicatedStore.put(
-                key, value, at: place, isFresh: isWhole || place == nil, LocalDot(0, seen[0]), &entries,
+                key, value, at: index, isFresh: isWhole || index == nil, LocalDot(0, seen[0]), &entries,
                 &draft)
         }
         let isNew = prepare(key, &draft)
@@ -262,27 +262,27 @@ extension ReplicatedStore {
 
     /// Whether a string takes the place of all that is there.
     @inline(__always)
-    private func isPlain(_ place: Int?) -> Bool {
-        guard let place else { return true }
-        return entries[place].value.isPlain
+    private func isPlain(_ index: Int?) -> Bool {
+        guard let index else { return true }
+        return entries[index].value.isPlain
     }
 
-    /// - Parameter place: the key's, where only a plain string stands; nil: the key is new.
+    /// - Parameter position: the key's, where only a plain string stands; nil: the key is new.
     private static func put(
-        _ key: ByteString, _ value: consuming ByteString, at place: Int?, isFresh: Bool, _ dot: LocalDot,
+        _ key: ByteString, _ value: consuming ByteString, at index: Int?, isFresh: Bool, _ dot: LocalDot,
         _ entries: inout HashTable<Entry>, _ draft: inout Draft
     ) {
         draft.append(key, isFresh: isFresh, value)
         let register = Register(dot: dot, time: draft.time, value: value)
-        if let place { entries[place].value = Entry(register) } else { entries.insert(key, Entry(register)) }
+        if let index { entries[index].value = Entry(register) } else { entries.insert(key, Entry(register)) }
     }
 
     private mutating func commitExpiry(of key: ByteString, _ draft: inout Draft) {
-        guard let place = entries.index(of: key), entries[place].value.kind != nil, !isHidden(key) else {
+        guard let index = entries.index(of: key), entries[index].value.kind != nil, !isHidden(key) else {
             return
         }
-        if let winner = entries[place].value.contents.expiry?.winner(replicas), isOthers(winner.dot.replica) {
-            entries[place].value.change { $0.hiddenAt = winner.value }
+        if let winner = entries[index].value.contents.expiry?.winner(replicas), isOthers(winner.dot.replica) {
+            entries[index].value.change { $0.hiddenAt = winner.value }
             hidden.append((draft.now.wall + Limits.expiryGrace, key))
             return
         }
@@ -290,9 +290,9 @@ extension ReplicatedStore {
     }
 
     /// Another replica, which may still be there, is to delete what it has set the time of.
-    private func isOthers(_ place: Int) -> Bool {
-        let owner = replicas.names[place]
-        return owner != replica && !owner.isSucceeded(by: replica) && isLive(place)
+    private func isOthers(_ index: Int) -> Bool {
+        let owner = replicas.names[index]
+        return owner != replica && !owner.isSucceeded(by: replica) && isLive(index)
     }
 
     private mutating func commitAddition(_ mutation: Mutation, _ draft: inout Draft) {
@@ -393,7 +393,7 @@ extension ReplicatedStore {
         case .removeElements(_, let index, let count):
             let list = contents.list
             guard index >= 0, count > 0, count <= list.count - index else { return nil }
-            return .removeElements((index..<index + count).map { list[$0].place.path(replicas) })
+            return .removeElements((index..<index + count).map { list[$0].position.path(replicas) })
         default: return nil
         }
     }
@@ -418,13 +418,13 @@ extension ReplicatedStore {
         switch mutation {
         case .insertElements(_, let index, let elements):
             guard index >= 0, index <= list.count, !elements.isEmpty else { return nil }
-            let place = ListOrder(replicas: replicas).between(
-                index > 0 ? list[index - 1].place : nil, index < list.count ? list[index].place : nil,
+            let position = ListOrder(replicas: replicas).between(
+                index > 0 ? list[index - 1].position : nil, index < list.count ? list[index].position : nil,
                 LocalDot(0, seen[0] + 1), time)
-            return .insert(place.path(replicas), elements)
+            return .insert(position.path(replicas), elements)
         case .setElement(_, let index, let element):
             guard index >= 0, index < list.count else { return nil }
-            return .setElement(list[index].place.path(replicas), element)
+            return .setElement(list[index].position.path(replicas), element)
         default: return nil
         }
     }

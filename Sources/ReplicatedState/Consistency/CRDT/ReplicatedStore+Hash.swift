@@ -36,7 +36,7 @@ extension ReplicatedStore {
         for element in contents.list.elements {
             var seed = base
             seed.combine(2)
-            for step in element.place.steps {
+            for step in element.position.steps {
                 seed.combine(UInt64(bitPattern: step.digit))
                 combine(step.dot, &seed)
                 seed.combine(step.offset)

@@ -65,19 +65,19 @@ extension ReplicatedStore {
     /// - Returns: Nil where the origin was forgotten, so that all of it has been seen.
     private mutating func place(of delta: Delta) throws(JoinError) -> Int? {
         if isForgotten(delta.origin) { return nil }
-        if let place = replicas.place(of: delta.origin) { return place }
+        if let position = replicas.position(of: delta.origin) { return position }
         // Since somebody was forgotten, those that are new are known by their digests before they bring anything.
         if !isRestoring, horizon.raw > 0 { throw .sealed(delta.origin) }
-        guard let place = intern(delta.origin) else {
+        guard let position = intern(delta.origin) else {
             statistics.refused += 1
             throw .tooManyReplicas(delta.origin)
         }
-        return place
+        return position
     }
 
     /// Its changes haven't come to their end.
-    private func isOpen(_ place: Int) -> Bool {
-        switch standings[place] {
+    private func isOpen(_ index: Int) -> Bool {
+        switch standings[index] {
         case .live, .left: true
         case .sealed, .retired, .free: false
         }
@@ -86,8 +86,8 @@ extension ReplicatedStore {
     /// A replica that the delta says has ended, and of which more is seen here.
     private func beyondItsEnd(_ delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
-            guard case .seal(let dot) = operation.action, let place = replicas.place(of: dot.replica),
-                !standings[place].isRetired, seen[place] > dot.counter
+            guard case .seal(let dot) = operation.action, let position = replicas.position(of: dot.replica),
+                !standings[position].isRetired, seen[position] > dot.counter
             else { continue }
             return dot.replica
         }
@@ -99,22 +99,22 @@ extension ReplicatedStore {
         guard delta.from <= seen[origin] + 1 || mutant == .ignoresDependencies else { return false }
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
-            guard let place = replicas.place(of: entry.replica) else {
+            guard let position = replicas.position(of: entry.replica) else {
                 // Its end was seen by whoever wrote this, hence here: it was forgotten.
                 return delta.sealed.contains(entry.replica) || isForgotten(entry.replica)
             }
-            if standings[place].isRetired { return true }
-            return seen[place] >= entry.counter
+            if standings[position].isRetired { return true }
+            return seen[position] >= entry.counter
         }
     }
 
     mutating func joinEarly(_ mutations: inout [Mutation]) {
-        while let place = early.firstIndex(where: { delta in
-            replicas.place(of: delta.origin).map { isReady(delta, $0) } ?? false
+        while let index = early.firstIndex(where: { delta in
+            replicas.position(of: delta.origin).map { isReady(delta, $0) } ?? false
         }) {
-            let (delta, bytes) = early.take(place)
+            let (delta, bytes) = early.take(index)
             // Its origin may have been sealed while it waited for what nobody has any more.
-            guard let origin = replicas.place(of: delta.origin), isOpen(origin), delta.to > seen[origin],
+            guard let origin = replicas.position(of: delta.origin), isOpen(origin), delta.to > seen[origin],
                 beyondItsEnd(delta) == nil
             else { continue }
             apply(delta, bytes, origin, &mutations)
@@ -124,13 +124,15 @@ extension ReplicatedStore {
     private mutating func apply(
         _ delta: Delta, _ bytes: [UInt8], _ origin: Int, _ mutations: inout [Mutation]
     ) {
-        for name in delta.others where replicas.place(of: name) == nil {
-            guard delta.sealed.contains(name) || isForgotten(name), let place = intern(name) else { continue }
-            markRetired(place, HybridTime(raw: 0))
+        for name in delta.others where replicas.position(of: name) == nil {
+            guard delta.sealed.contains(name) || isForgotten(name), let position = intern(name) else {
+                continue
+            }
+            markRetired(position, HybridTime(raw: 0))
         }
         for entry in delta.dependencies.entries {
-            guard let place = replicas.place(of: entry.replica) else { continue }
-            raiseContext(of: origin, place, to: entry.counter)
+            guard let position = replicas.position(of: entry.replica) else { continue }
+            raiseContext(of: origin, position, to: entry.counter)
         }
         followSeals(origin)
         for (index, operation) in delta.operations.enumerated() {
@@ -149,18 +151,18 @@ extension ReplicatedStore {
         }
         raiseContext(of: origin, origin, to: delta.to)
         if delta.origin.hash == replica.hash {
-            hasListsAnew = hasListsAnew || delta.time.isAnew
-            if !delta.time.isAnew, birth.raw == 0 || delta.time < birth { birth = delta.time }
+            hasReimportedLists = hasReimportedLists || delta.time.isReimported
+            if !delta.time.isReimported, birth.raw == 0 || delta.time < birth { birth = delta.time }
         }
-        if origin != 0, !news.contains(origin) { news.append(origin) }
+        if origin != 0, !advancedReplicas.contains(origin) { advancedReplicas.append(origin) }
         log.append(DeltaLog.Record(from: delta.from, to: delta.to, bytes: bytes), of: origin)
         joined.append(bytes)
         statistics.joins += 1
     }
 
-    mutating func raiseContext(of replica: Int, _ place: Int, to counter: UInt64) {
-        while contexts[replica].count <= place { contexts[replica].append(0) }
-        if contexts[replica][place] < counter { contexts[replica][place] = counter }
+    mutating func raiseContext(of replica: Int, _ index: Int, to counter: UInt64) {
+        while contexts[replica].count <= index { contexts[replica].append(0) }
+        if contexts[replica][index] < counter { contexts[replica][index] = counter }
     }
 }
 
@@ -201,13 +203,13 @@ struct EarlyDeltas: Sendable {
         }
         guard byteCount + bytes.count <= bytesMaximum else { return false }
         // By origin and counter, so that which goes first doesn't depend on which came first.
-        var place = deltas.endIndex
-        while place > 0,
-            (delta.origin, delta.from) < (deltas[place - 1].delta.origin, deltas[place - 1].delta.from)
+        var index = deltas.endIndex
+        while index > 0,
+            (delta.origin, delta.from) < (deltas[index - 1].delta.origin, deltas[index - 1].delta.from)
         {
-            place -= 1
+            index -= 1
         }
-        deltas.insert((delta, bytes), at: place)
+        deltas.insert((delta, bytes), at: index)
         byteCount += bytes.count
         return true
     }
@@ -216,8 +218,8 @@ struct EarlyDeltas: Sendable {
         deltas.firstIndex { isReady($0.delta) }
     }
 
-    mutating func take(_ place: Int) -> (Delta, [UInt8]) {
-        let taken = deltas.remove(at: place)
+    mutating func take(_ index: Int) -> (Delta, [UInt8]) {
+        let taken = deltas.remove(at: index)
         byteCount -= taken.bytes.count
         return (taken.delta, taken.bytes)
     }

@@ -12,7 +12,7 @@
 //     the same.
 //   - A key that was given a longer life here comes back whole when another deletes it since its time had come
 //     (`returns`). After DEL it doesn't.
-//   - SET without a time is for good. Where it is later than another's time to live that it hadn't seen, it says so
+//   - SET without a time is permanent. Where it is later than another's time to live that it hadn't seen, it says so
 //     (`persists`); where it is earlier than a SET with one, that one says its time again (`lasts`).
 //   - Of two types the later stays (`outlasts`).
 //   - A stream's last id is the highest that was said (`lastID`), and an entry that lost its id to another gets the
@@ -51,14 +51,14 @@ struct Meeting {
 extension ReplicatedStore {
     /// Another's change comes to a key.
     func meet(_ change: Change) -> Meeting {
-        guard let place = entries.index(of: change.operation.key) else { return Meeting() }
-        var meeting = Meeting(kind: entries[place].value.kind)
-        guard !entries[place].value.isPlain else { return meeting }
+        guard let index = entries.index(of: change.operation.key) else { return Meeting() }
+        var meeting = Meeting(kind: entries[index].value.kind)
+        guard !entries[index].value.isPlain else { return meeting }
         switch change.operation.action {
         case .delete, .expire, .setExpiry: break
         default: return meeting
         }
-        let contents = entries[place].value.contents
+        let contents = entries[index].value.contents
         meeting.expiry = contents.expiry?.winner(replicas)?.value
         guard case .expire = change.operation.action, contents.hiddenAt == nil, let kind = contents.kind,
             var left = contents.expiry
@@ -91,11 +91,11 @@ extension ReplicatedStore {
         case .setExpiry(.some): if meeting.expiry == nil { noteLaterString(change) }
         case .setExpiry(nil): noteEarlierString(change)
         case .setEntry(let id, _) where id.count == 16: noteEntry(id, of: key)
-        case .addToString, .addToField, .addToScore, .insert: noteAnew(change)
+        case .addToString, .addToField, .addToScore, .insert: noteReimported(change)
         default: break
         }
         if change.operation.isFresh, case .ends? = amendments[key] {
-            // What is left belongs to a key that has begun anew.
+            // What is left belongs to a key that has begun again.
             amendments[key] = nil
         }
         if let old = meeting.kind, let kind = entries[key]?.kind, kind != old {
@@ -151,7 +151,7 @@ extension ReplicatedStore {
             return
         }
         guard let own = parts.registers.first(where: { isOwn($0.dot) }), own.value != winner.value,
-            !own.time.isAnew
+            !own.time.isReimported
         else { return }
         var moved: [(id: ByteString, value: ByteString)] = []
         if case .moves(let before)? = amendments[key] { moved = before.filter { $0.id != id } }
@@ -167,40 +167,41 @@ extension ReplicatedStore {
         for id in ids.sorted() { noteEntry(id, of: key) }
     }
 
-    /// Something that adds up comes to what was written anew.
-    private mutating func noteAnew(_ change: Change) {
+    /// Something that adds up comes to what was rewritten.
+    private mutating func noteReimported(_ change: Change) {
         guard let contents = entries[change.operation.key]?.contents else { return }
         let meets =
             switch change.operation.action {
-            case .addToString: contents.string?.withoutAnew(replicas) != nil
-            case .addToField(let field, _): contents.hash[field]?.withoutAnew(replicas) != nil
-            case .addToScore(let member, _): contents.scores[member]?.withoutAnew(replicas) != nil
-            case .insert: hasListsAnew && change.time < birth && hasTwice(contents.list)
+            case .addToString: contents.string?.withoutReimported(replicas) != nil
+            case .addToField(let field, _): contents.hash[field]?.withoutReimported(replicas) != nil
+            case .addToScore(let member, _): contents.scores[member]?.withoutReimported(replicas) != nil
+            case .insert: hasReimportedLists && change.time < birth && hasTwice(contents.list)
             default: false
             }
         if meets { amendments[change.operation.key] = .yields }
     }
 
-    /// As `noteAnew`, of a whole key that was merged.
-    mutating func noteAnew(_ key: ByteString) {
+    /// As `noteReimported`, of a whole key that was merged.
+    mutating func noteReimported(_ key: ByteString) {
         guard let contents = entries[key]?.contents else { return }
         if isRestoring {
-            hasListsAnew = hasListsAnew || contents.list.elements.contains { $0.cell.hasAnew }
+            hasReimportedLists =
+                hasReimportedLists || contents.list.elements.contains { $0.cell.hasReimported }
             return
         }
         let meets =
-            contents.string?.withoutAnew(replicas) != nil
-            || contents.hash.cells.values.contains { $0.withoutAnew(replicas) != nil }
-            || contents.scores.cells.values.contains { $0.withoutAnew(replicas) != nil }
-            || hasListsAnew && hasTwice(contents.list)
+            contents.string?.withoutReimported(replicas) != nil
+            || contents.hash.cells.values.contains { $0.withoutReimported(replicas) != nil }
+            || contents.scores.cells.values.contains { $0.withoutReimported(replicas) != nil }
+            || hasReimportedLists && hasTwice(contents.list)
         if meets { amendments[key] = .yields }
     }
 
-    /// A list was written anew here, and others had it before.
+    /// A list was rewritten here, and others had it before.
     private func hasTwice(_ list: ListContent) -> Bool {
         let registers = list.elements.flatMap { $0.cell.parts.registers }
-        return registers.contains { $0.time.isAnew && isOwn($0.dot) }
-            && registers.contains { !$0.time.isAnew && $0.time < birth && !isOwn($0.dot) }
+        return registers.contains { $0.time.isReimported && isOwn($0.dot) }
+            && registers.contains { !$0.time.isReimported && $0.time < birth && !isOwn($0.dot) }
     }
 
     func isOwn(_ dot: LocalDot) -> Bool {
@@ -255,23 +256,23 @@ extension Cell {
     }
 }
 
-// MARK: - Written anew
+// MARK: - Rewritten
 
 extension HybridTime {
     /// `mesh state import --anew` has written it.
-    var isAnew: Bool { milliseconds < Limits.anewMilliseconds }
+    var isReimported: Bool { milliseconds < Limits.reimportMilliseconds }
 }
 
 extension Cell {
-    var hasAnew: Bool { parts.registers.contains { $0.time.isAnew } }
+    var hasReimported: Bool { parts.registers.contains { $0.time.isReimported } }
 
-    /// What the cell is without a value that was written anew, where others' sums add to that which don't know it; nil:
+    /// What the cell is without a value that was rewritten, where others' sums add to that which don't know it; nil:
     /// there is nothing of the kind.
-    func withoutAnew(_ replicas: ReplicaTable) -> Cell? {
-        guard case .many(var parts) = self, let anew = winner(replicas), anew.time.isAnew,
-            parts.sums.contains(where: { !$0.isHollow && $0.base != anew.dot })
+    func withoutReimported(_ replicas: ReplicaTable) -> Cell? {
+        guard case .many(var parts) = self, let reimported = winner(replicas), reimported.time.isReimported,
+            parts.sums.contains(where: { !$0.isHollow && $0.base != reimported.dot })
         else { return nil }
-        parts.registers.removeAll { $0.dot == anew.dot }
+        parts.registers.removeAll { $0.dot == reimported.dot }
         return Cell(parts)
     }
 }

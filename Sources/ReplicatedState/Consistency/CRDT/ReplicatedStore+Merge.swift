@@ -41,7 +41,7 @@ extension ReplicatedStore {
         isRestoring = false
         joined = []
         // Those that are retired, too: others can't know that a disk hasn't lost what was seen of them.
-        news = seen.indices.dropFirst().filter { seen[$0] > 0 }
+        advancedReplicas = seen.indices.dropFirst().filter { seen[$0] > 0 }
     }
 
     /// Everything that is shown, for a keyspace that is empty. In the order of the keys.
@@ -60,8 +60,8 @@ extension ReplicatedStore {
     private mutating func take(
         _ state: StateImport, _ head: StateImport.Head, _ held: HeldState?
     ) throws(JoinError) -> [Mutation] {
-        let places = try intern(head)
-        let theirs = counters(of: head, places)
+        let positions = try intern(head)
+        let theirs = counters(of: head, positions)
         guard theirs[0] <= seen[0] || entries.isEmpty && seen[0] == 0 && isRestoring else {
             throw .impostor(replica)
         }
@@ -69,11 +69,11 @@ extension ReplicatedStore {
         let merge = StateMerge(mine: seen, theirs: theirs, replicas: replicas)
         var mutations: [Mutation] = []
         for (key, contents) in state.records {
-            mergeKey(key, contents.renamed { LocalDot(places[$0.replica], $0.counter) }, merge, &mutations)
+            mergeKey(key, contents.renamed { LocalDot(positions[$0.replica], $0.counter) }, merge, &mutations)
         }
         mergeOthers(Set(state.records.map(\.key)), held, merge, &mutations)
         advance(to: theirs)
-        takeStandings(head, places)
+        takeStandings(head, positions)
         statistics.reconciliations += 1
         joinEarly(&mutations)
         return mutations
@@ -98,14 +98,14 @@ extension ReplicatedStore {
     }
 
     private mutating func advance(to theirs: [UInt64]) {
-        for (place, counter) in theirs.enumerated() where seen[place] < counter {
-            seen[place] = counter
+        for (index, counter) in theirs.enumerated() where seen[index] < counter {
+            seen[index] = counter
             // What lies between isn't in the log.
-            log.drop(of: place, upTo: .max)
-            if place != 0, !news.contains(place) { news.append(place) }
+            log.drop(of: index, upTo: .max)
+            if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }
         early.removeAll { delta in
-            replicas.place(of: delta.origin).map { delta.to <= seen[$0] } ?? false
+            replicas.position(of: delta.origin).map { delta.to <= seen[$0] } ?? false
         }
     }
 
@@ -121,14 +121,14 @@ extension ReplicatedStore {
         if !entry.isEmpty { entryBytes += entry.footprint }
         entries[key] = entry.isEmpty ? nil : entry
         if let time { noteRest(of: key, until: time) }
-        if !entry.isPlain { noteAnew(key) }
+        if !entry.isPlain { noteReimported(key) }
         if entry.kind == .stream { noteEntries(of: key) }
         if !entry.isPlain, entry.contents.isUnsettled { unsettled.insert(key) }
         guard hash(of: entry, key) != before else { return }
         if wasShown { mutations.append(.delete(key)) }
         guard let kind = entry.kind else { return }
-        if entry.isHidden, let place = entries.index(of: key) {
-            entries[place].value.change { $0.hiddenAt = nil }
+        if entry.isHidden, let index = entries.index(of: key) {
+            entries[index].value.change { $0.hiddenAt = nil }
         }
         let contents = entry.contents
         contents.show(kind, of: key, replicas, &mutations)
@@ -161,7 +161,8 @@ struct StateMerge {
 
     private func cell<Value>(_ one: Cell<Value>?, _ other: Cell<Value>?) -> Cell<Value>? {
         if one == nil, other == nil { return nil }
-        let (left, right) = (one?.parts ?? .init(), other?.parts ?? .init())
+        let left = one?.parts ?? .init()
+        let right = other?.parts ?? .init()
         var parts = Cell<Value>.Parts()
         for register in left.registers {
             if right.registers.contains(where: { $0.dot == register.dot })
@@ -191,8 +192,14 @@ struct StateMerge {
 
     private func merge(_ one: Sum, _ other: Sum) -> Sum {
         var sum = one.last >= other.last ? one : other
-        if other.floor > sum.floor { (sum.floor, sum.floorTotal) = (other.floor, other.floorTotal) }
-        if one.floor > sum.floor { (sum.floor, sum.floorTotal) = (one.floor, one.floorTotal) }
+        if other.floor > sum.floor {
+            sum.floor = other.floor
+            sum.floorTotal = other.floorTotal
+        }
+        if one.floor > sum.floor {
+            sum.floor = one.floor
+            sum.floorTotal = one.floorTotal
+        }
         return sum
     }
 
@@ -213,15 +220,18 @@ struct StateMerge {
     private func list(_ one: ListContent, _ other: ListContent) -> ListContent {
         if one.isEmpty, other.isEmpty { return one }
         let order = ListOrder(replicas: replicas)
-        let (left, right) = (one.elements, other.elements)
+        let left = one.elements
+        let right = other.elements
         var result: [ListContent.Element] = []
-        var (i, j) = (0, 0)
+        var i = 0
+        var j = 0
         while i < left.count || j < right.count {
             let side =
-                i == left.count ? 1 : j == right.count ? -1 : order.compare(left[i].place, right[j].place)
-            let place = side <= 0 ? left[i].place : right[j].place
+                i == left.count
+                ? 1 : j == right.count ? -1 : order.compare(left[i].position, right[j].position)
+            let position = side <= 0 ? left[i].position : right[j].position
             if let merged = cell(side <= 0 ? left[i].cell : nil, side >= 0 ? right[j].cell : nil) {
-                result.append(ListContent.Element(place: place, cell: merged))
+                result.append(ListContent.Element(position: position, cell: merged))
             }
             if side <= 0 { i += 1 }
             if side >= 0 { j += 1 }
@@ -243,10 +253,10 @@ extension Entry.Contents {
         result.entries = entries.renamed(name)
         result.list = ListContent(
             list.elements.map { element in
-                let steps = element.place.steps.map {
-                    ListPlace.Step(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
+                let steps = element.position.steps.map {
+                    ListPosition.Step(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
                 }
-                return ListContent.Element(place: ListPlace(steps), cell: element.cell.renamed(name))
+                return ListContent.Element(position: ListPosition(steps), cell: element.cell.renamed(name))
             })
         return result
     }

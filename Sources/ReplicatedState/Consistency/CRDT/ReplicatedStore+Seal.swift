@@ -27,7 +27,7 @@
 import Primitives
 
 /// What is known of a replica's life.
-enum Standing: Hashable, Sendable {
+enum ReplicaLifecycle: Hashable, Sendable {
     case live
     case left
     /// By the change `by`, at `time`; nothing of it comes after `counter`.
@@ -54,17 +54,17 @@ struct Seal: Hashable, Sendable {
 }
 
 extension ReplicatedStore {
-    func isLive(_ place: Int) -> Bool { standings[place] == .live }
+    func isLive(_ index: Int) -> Bool { standings[index] == .live }
 
-    /// A replica won't come back: its folder is gone. Should it come all the same, it is refused.
+    /// A replica won't come back: its directory is gone. Should it come all the same, it is refused.
     ///
     /// - Returns: Whether anything of it was known, in any epoch.
     @discardableResult
     package mutating func leave(_ hash: UInt64) -> Bool {
         var isKnown = false
-        for (place, name) in replicas.names.enumerated() where place != 0 && name.hash == hash {
+        for (index, name) in replicas.names.enumerated() where index != 0 && name.hash == hash {
             isKnown = true
-            if isLive(place) { close(place) }
+            if isLive(index) { close(index) }
         }
         if isKnown { removed.insert(hash) }
         return isKnown
@@ -72,17 +72,17 @@ extension ReplicatedStore {
 
     /// Epochs before others of the same replica have left.
     mutating func noteSuccessions() {
-        for place in standings.indices.dropFirst() where isLive(place) {
-            let name = replicas.names[place]
-            if replicas.names.contains(where: { name.isSucceeded(by: $0) }) { close(place) }
+        for index in standings.indices.dropFirst() where isLive(index) {
+            let name = replicas.names[index]
+            if replicas.names.contains(where: { name.isSucceeded(by: $0) }) { close(index) }
         }
     }
 
     /// From here on a digest says how much of the replica is seen, and the others count on it. What had come of it
     /// too early would make that more later on, though a power failure may have taken it from everybody else; so it
     /// is dropped, as is what the replica may have relayed of others that left. Who has it brings it again.
-    mutating func close(_ place: Int) {
-        standings[place] = .left
+    mutating func close(_ index: Int) {
+        standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive($0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
@@ -90,8 +90,8 @@ extension ReplicatedStore {
     /// What a digest says of them: from these nothing more is taken here, but through others.
     var closed: [Closing] {
         var closed: [Closing] = []
-        for place in standings.indices where standings[place] == .left {
-            let name = replicas.names[place]
+        for index in standings.indices where standings[index] == .left {
+            let name = replicas.names[index]
             closed.append(Closing(replica: name, isRemoved: removed.contains(name.hash)))
         }
         return closed.sorted { $0.replica < $1.replica }
@@ -100,26 +100,26 @@ extension ReplicatedStore {
     /// Seals that not every live replica is known to have seen.
     var openSeals: [Seal] {
         var seals: [Seal] = []
-        for (place, standing) in standings.enumerated() {
+        for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, let counter, _) = standing else { continue }
-            seals.append(Seal(replica: replicas.names[place], counter: counter, by: replicas.dot(by)))
+            seals.append(Seal(replica: replicas.names[index], counter: counter, by: replicas.dot(by)))
         }
         return seals.sorted { $0.replica < $1.replica }
     }
 
     /// A live replica has closed these, having seen so much of them.
     mutating func observe(closed: [Closing], version: VersionVector, of replica: ReplicaID) {
-        guard let place = replicas.place(of: replica), place != 0 else { return }
-        closings[place] = [:]
+        guard let position = replicas.position(of: replica), position != 0 else { return }
+        closings[position] = [:]
         for closing in closed {
-            guard let other = replicas.place(of: closing.replica), other != 0 else { continue }
+            guard let other = replicas.position(of: closing.replica), other != 0 else { continue }
             if closing.isRemoved { leave(closing.replica.hash) }
-            closings[place]?[other] = version[closing.replica]
+            closings[position]?[other] = version[closing.replica]
         }
         // Those of whom nothing has come here, but there.
         for entry in version.entries {
-            guard let other = replicas.place(of: entry.replica), seen[other] == 0 else { continue }
-            closings[place]?[other] = entry.counter
+            guard let other = replicas.position(of: entry.replica), seen[other] == 0 else { continue }
+            closings[position]?[other] = entry.counter
         }
     }
 
@@ -133,11 +133,11 @@ extension ReplicatedStore {
         guard live.count > 1 else { return nil }
         guard live.allSatisfy({ $0 == 0 || replica < replicas.names[$0] }) else { return nil }
         var dots: [Dot] = []
-        for place in standings.indices where standings[place] == .left {
-            let counter = seen[place]
-            let isAgreed = live.allSatisfy { $0 == 0 || closings[$0]?[place] == counter }
+        for index in standings.indices where standings[index] == .left {
+            let counter = seen[index]
+            let isAgreed = live.allSatisfy { $0 == 0 || closings[$0]?[index] == counter }
             guard isAgreed || mutant == .sealsAlone else { continue }
-            if counter > 0 { dots.append(Dot(replicas.names[place], counter)) }
+            if counter > 0 { dots.append(Dot(replicas.names[index], counter)) }
         }
         guard !dots.isEmpty else { return nil }
         return commit(seals: dots.sorted(), at: now)
@@ -145,8 +145,8 @@ extension ReplicatedStore {
 
     /// The end of a replica was seen before one's own change `counter`.
     func isSealed(_ replica: ReplicaID, before counter: UInt64) -> Bool {
-        guard let place = replicas.place(of: replica) else { return false }
-        switch standings[place] {
+        guard let position = replicas.position(of: replica) else { return false }
+        switch standings[position] {
         case .live, .left, .free: return false
         case .sealed(let by, _, _): return by.replica != 0 || by.counter < counter
         case .retired: return true
@@ -156,10 +156,10 @@ extension ReplicatedStore {
     /// A seal, one's own or another's, whose turn it is.
     mutating func applySeal(_ dot: Dot, _ change: Change) {
         lastSeal = max(lastSeal, change.time)
-        guard let place = replicas.place(of: dot.replica), place != 0 else { return }
-        switch standings[place] {
+        guard let position = replicas.position(of: dot.replica), position != 0 else { return }
+        switch standings[position] {
         case .live, .left:
-            standings[place] = .sealed(by: change.dot, at: dot.counter, time: change.time)
+            standings[position] = .sealed(by: change.dot, at: dot.counter, time: change.time)
         case .sealed, .retired, .free: break
         }
     }
@@ -169,11 +169,11 @@ extension ReplicatedStore {
         var hasMore = true
         while hasMore {
             hasMore = false
-            for (place, standing) in standings.enumerated() {
+            for (index, standing) in standings.enumerated() {
                 guard case .sealed(let by, let counter, _) = standing, covers(contexts[replica], by),
-                    place >= contexts[replica].count || contexts[replica][place] < counter
+                    index >= contexts[replica].count || contexts[replica][index] < counter
                 else { continue }
-                raiseContext(of: replica, place, to: counter)
+                raiseContext(of: replica, index, to: counter)
                 // That one may have sealed another.
                 hasMore = true
             }
@@ -183,14 +183,14 @@ extension ReplicatedStore {
     /// Lets the sealed go whom every live replica has seen to the end.
     mutating func retire() {
         for other in standings.indices.dropFirst() where isLive(other) { followSeals(other) }
-        for (place, standing) in standings.enumerated() {
-            if standing == .left, seen[place] == 0, isUnheard(place) { release(place) }
+        for (index, standing) in standings.enumerated() {
+            if standing == .left, seen[index] == 0, isUnheard(index) { release(index) }
             guard case .sealed(let by, _, let time) = standing else { continue }
             guard
                 standings.indices.dropFirst().allSatisfy({ !isLive($0) || covers(contexts[$0], by) })
                     || mutant == .retiresEarly
             else { continue }
-            retire(place, time)
+            retire(index, time)
         }
         if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum { sweep() }
     }
@@ -201,18 +201,18 @@ extension ReplicatedStore {
 
     /// All who are live have seen all of it. Those who have left may have ended before, and what they wrote may be
     /// on its way still: it says itself what they had seen.
-    private mutating func retire(_ place: Int, _ time: HybridTime) {
-        markRetired(place, time)
-        for other in contexts.indices where isLive(other) { raiseContext(of: other, place, to: .max) }
+    private mutating func retire(_ index: Int, _ time: HybridTime) {
+        markRetired(index, time)
+        for other in contexts.indices where isLive(other) { raiseContext(of: other, index, to: .max) }
     }
 
     /// That all who were live had seen all of it was said elsewhere. A replica whose disk has lost what it had
     /// seen is live, too, and hasn't: what it has seen says its first delta.
-    mutating func markRetired(_ place: Int, _ time: HybridTime) {
-        standings[place] = .retired(time: time)
+    mutating func markRetired(_ index: Int, _ time: HybridTime) {
+        standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
-        log.drop(of: place, upTo: .max)
-        closings[place] = nil
+        log.drop(of: index, upTo: .max)
+        closings[index] = nil
     }
 
     /// Forgets the names of retired replicas of which no dot is left, whose places then are free.
@@ -220,32 +220,32 @@ extension ReplicatedStore {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
         let isAnyoneExpected = standings.indices.contains { mayReturn($0) }
-        for (place, standing) in standings.enumerated() where !isUsed[place] {
-            guard case .retired(let time) = standing, !hasEarlier(place) else { continue }
-            if !isAnyoneExpected || !isOnlyName(place) { forget(place, time) }
+        for (index, standing) in standings.enumerated() where !isUsed[index] {
+            guard case .retired(let time) = standing, !hasEarlier(index) else { continue }
+            if !isAnyoneExpected || !isOnlyName(index) { forget(index, time) }
         }
         // Scanning everything is worth it for several at once only.
         retiredInUse = standings.count { $0.isRetired }
     }
 
     /// Nobody has anything of the replica.
-    private func isUnheard(_ place: Int) -> Bool {
+    private func isUnheard(_ index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
-            !isLive(other) || closings[other].map { ($0[place] ?? 0) == 0 } ?? false
+            !isLive(other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
     }
 
     /// Of an epoch before it not everybody has seen all: it would count as forgotten with this one.
-    private func hasEarlier(_ place: Int) -> Bool {
-        let name = replicas.names[place]
+    private func hasEarlier(_ index: Int) -> Bool {
+        let name = replicas.names[index]
         return standings.indices.contains {
             standings[$0].hasContext && replicas.names[$0].isSucceeded(by: name)
         }
     }
 
-    private mutating func forget(_ place: Int, _ time: HybridTime) {
-        let name = replicas.names[place]
-        release(place)
+    private mutating func forget(_ index: Int, _ time: HybridTime) {
+        let name = replicas.names[index]
+        release(index)
         if replicas.names.contains(where: { $0.hash == name.hash }) {
             forgotten[name.hash] = max(forgotten[name.hash] ?? 0, name.epoch)
         } else {
@@ -256,16 +256,16 @@ extension ReplicatedStore {
     }
 
     /// The place is free from here on.
-    private mutating func release(_ place: Int) {
-        replicas.remove(place)
-        seen[place] = 0
-        standings[place] = .free
-        news.removeAll { $0 == place }
-        contexts[place] = []
-        for other in contexts.indices where place < contexts[other].count { contexts[other][place] = 0 }
-        unsettled.forget(place)
-        absences.forget(place)
-        closings[place] = nil
-        for other in closings.keys { closings[other]?[place] = nil }
+    private mutating func release(_ index: Int) {
+        replicas.remove(index)
+        seen[index] = 0
+        standings[index] = .free
+        advancedReplicas.removeAll { $0 == index }
+        contexts[index] = []
+        for other in contexts.indices where index < contexts[other].count { contexts[other][index] = 0 }
+        unsettled.forget(index)
+        absences.forget(index)
+        closings[index] = nil
+        for other in closings.keys { closings[other]?[index] = nil }
     }
 }

@@ -5,17 +5,19 @@ extension ReplicatedStore {
     ///
     /// Its word counts once we have all of its own changes until then: what it removed later has observed it.
     package mutating func observe(_ version: VersionVector, of replica: ReplicaID) {
-        guard let place = intern(replica), place != 0, seen[place] >= version[replica] else { return }
+        guard let position = intern(replica), position != 0, seen[position] >= version[replica] else {
+            return
+        }
         for entry in version.entries {
-            guard let other = replicas.place(of: entry.replica), seen[other] >= entry.counter else {
+            guard let other = replicas.position(of: entry.replica), seen[other] >= entry.counter else {
                 continue
             }
-            raiseContext(of: place, other, to: entry.counter)
+            raiseContext(of: position, other, to: entry.counter)
         }
         if hasSeenAll(version) {
             // The seals, too, the last of which is by somebody who isn't retired.
             for (other, standing) in standings.enumerated() where standing.isRetired {
-                raiseContext(of: place, other, to: .max)
+                raiseContext(of: position, other, to: .max)
             }
         }
         settle()
@@ -31,12 +33,12 @@ extension ReplicatedStore {
     /// Forgets what can be, and lets go of logged deltas that every replica has.
     package mutating func settle() {
         noteSuccessions()
-        for place in seen.indices { log.drop(of: place, upTo: stableCounter(of: place)) }
+        for index in seen.indices { log.drop(of: index, upTo: stableCounter(of: index)) }
         let away = absences.away
         if !away.isEmpty {
-            for place in seen.indices {
+            for index in seen.indices {
                 log.drop(
-                    of: place, upTo: stableCounter(of: place, besides: away), leaving: absentLogBytesMaximum)
+                    of: index, upTo: stableCounter(of: index, besides: away), leaving: absentLogBytesMaximum)
             }
         }
         // After the logs, so that who needs a retired replica's changes finds none.
@@ -58,34 +60,34 @@ extension ReplicatedStore {
     }
 
     /// The counter of a replica that every other is known to have seen.
-    private func stableCounter(of place: Int, besides away: Set<Int> = []) -> UInt64 {
-        var least = seen[place]
+    private func stableCounter(of index: Int, besides away: Set<Int> = []) -> UInt64 {
+        var least = seen[index]
         for other in seen.indices.dropFirst() where isLive(other) && !away.contains(other) {
-            least = min(least, place < contexts[other].count ? contexts[other][place] : 0)
+            least = min(least, index < contexts[other].count ? contexts[other][index] : 0)
         }
         return least
     }
 
     private func isStable(_ bound: [UInt64], besides away: Set<Int> = []) -> Bool {
         for other in seen.indices.dropFirst() where isLive(other) && !away.contains(other) {
-            for (place, counter) in bound.enumerated() where counter > 0 {
-                guard place < contexts[other].count, contexts[other][place] >= counter else { return false }
+            for (index, counter) in bound.enumerated() where counter > 0 {
+                guard index < contexts[other].count, contexts[other][index] >= counter else { return false }
             }
         }
         return true
     }
 
     private mutating func forget(_ key: ByteString) {
-        guard let place = entries.index(of: key), !entries[place].value.isPlain else { return }
-        changeEntry(at: place) { $0.forget() }
+        guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
+        changeEntry(at: index) { $0.forget() }
     }
 
     /// While some replicas are away: the sums of those that are there. What else is left of the key stays.
     private mutating func forget(_ key: ByteString, besides away: Set<Int>) {
-        guard let place = entries.index(of: key), !entries[place].value.isPlain else { return }
+        guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive($0) && !away.contains($0) })
-        guard changeEntry(at: place, { $0.forget { present.contains($0) } }) else { return }
-        if !entries[place].value.isPlain, entries[place].value.contents.isUnsettled {
+        guard changeEntry(at: index, { $0.forget { present.contains($0) } }) else { return }
+        if !entries[index].value.isPlain, entries[index].value.contents.isUnsettled {
             unsettled.keep(key)
         }
     }

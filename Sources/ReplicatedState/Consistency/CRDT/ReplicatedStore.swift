@@ -33,11 +33,11 @@ package struct ReplicatedStore: Sendable {
     var early = EarlyDeltas()
     var unsettled = Unsettled()
     /// Places of replicas of which more is seen than the own last delta says.
-    var news: [Int] = []
+    var advancedReplicas: [Int] = []
     /// Keys that are hidden, and when the deletion isn't left to another replica any more; in order of time.
     var hidden: [(due: WallTime, key: ByteString)] = []
     /// What is known of the replicas' lives, by their places.
-    var standings: [Standing] = [.live]
+    var standings: [ReplicaLifecycle] = [.live]
     /// For each live replica's place what it had seen, as it said last, of those that it takes nothing from
     /// any more, by their places.
     var closings: [Int: [Int: UInt64]] = [:]
@@ -71,8 +71,8 @@ package struct ReplicatedStore: Sendable {
     package var joined: [[UInt8]] = []
     /// What is yet to be said of keys since others' changes met one's own; see `amend`.
     var amendments: [ByteString: Amendment] = [:]
-    /// Lists may have elements that were written anew; see `HybridTime.isAnew`.
-    var hasListsAnew = false
+    /// Lists may have elements that were rewritten; see `HybridTime.isFresh`.
+    var hasReimportedLists = false
     /// Until `restored`, one's own deltas are joined too, from the durable log.
     var isRestoring = false
     /// Defects on purpose, for the tests that must notice them.
@@ -120,8 +120,8 @@ package struct ReplicatedStore: Sendable {
     /// What is seen.
     package var version: VersionVector {
         var vector = VersionVector()
-        for (place, counter) in seen.enumerated() where counter > 0 && !standings[place].isRetired {
-            vector[replicas.names[place]] = counter
+        for (index, counter) in seen.enumerated() where counter > 0 && !standings[index].isRetired {
+            vector[replicas.names[index]] = counter
         }
         return vector
     }
@@ -130,15 +130,15 @@ package struct ReplicatedStore: Sendable {
 
     /// The place of a replica, whether it was known or not. Nil: there is no room for one more.
     mutating func intern(_ replica: ReplicaID) -> Int? {
-        if let place = replicas.place(of: replica) { return place }
-        guard let place = replicas.intern(replica) else { return nil }
-        while seen.count <= place {
+        if let position = replicas.position(of: replica) { return position }
+        guard let position = replicas.intern(replica) else { return nil }
+        while seen.count <= position {
             seen.append(0)
             contexts.append([])
             standings.append(.free)
         }
-        standings[place] = .live
-        return place
+        standings[position] = .live
+        return position
     }
 }
 
@@ -161,7 +161,7 @@ extension ReplicatedStore {
 
     private mutating func applyToKey(_ change: Change, _ mutations: inout [Mutation]) {
         let key = change.operation.key
-        guard let place = entries.index(of: key) else {
+        guard let index = entries.index(of: key) else {
             var entry = Entry()
             entry.change { $0.apply(change, &mutations) }
             if !entry.isEmpty { entries.insert(key, entry) }
@@ -169,19 +169,19 @@ extension ReplicatedStore {
             note(entry, key)
             return
         }
-        if changeEntry(at: place, { $0.apply(change, &mutations) }) { note(entries[place].value, key) }
+        if changeEntry(at: index, { $0.apply(change, &mutations) }) { note(entries[index].value, key) }
     }
 
     /// - Returns: false where nothing is left of the entry, which is then removed.
     @discardableResult
-    mutating func changeEntry(at place: Int, _ body: (inout Entry.Contents) -> Void) -> Bool {
-        entryBytes -= entries[place].value.footprint
-        entries[place].value.change(body)
-        guard !entries[place].value.isEmpty else {
-            entries.remove(at: place)
+    mutating func changeEntry(at index: Int, _ body: (inout Entry.Contents) -> Void) -> Bool {
+        entryBytes -= entries[index].value.footprint
+        entries[index].value.change(body)
+        guard !entries[index].value.isEmpty else {
+            entries.remove(at: index)
             return false
         }
-        entryBytes += entries[place].value.footprint
+        entryBytes += entries[index].value.footprint
         return true
     }
 
@@ -195,10 +195,10 @@ extension ReplicatedStore {
         var one = Operation(key: change.operation.key, action: .delete([]))
         var fine: [Mutation] = []
         // Plain strings simply go; from the last on, so that no entry moves that is yet to be looked at.
-        for place in (0..<entries.count).reversed() where amendments.isEmpty {
-            guard let dot = entries[place].value.plain?.dot, change.context.covers(dot) else { continue }
-            if change.reports { fine.append(.delete(entries[place].key)) }
-            entries.remove(at: place)
+        for index in (0..<entries.count).reversed() where amendments.isEmpty {
+            guard let dot = entries[index].value.plain?.dot, change.context.covers(dot) else { continue }
+            if change.reports { fine.append(.delete(entries[index].key)) }
+            entries.remove(at: index)
         }
         for key in entries.keys.sorted() {
             one.key = key
@@ -243,7 +243,7 @@ struct Unsettled: Sendable {
     }
 
     /// The place is another replica's from here on.
-    mutating func forget(_ place: Int) { if place < bound.count { bound[place] = 0 } }
+    mutating func forget(_ index: Int) { if index < bound.count { bound[index] = 0 } }
 
     mutating func takeClosed() -> [ByteString] {
         defer { closed = [] }

@@ -36,8 +36,8 @@ package struct StateGossip: Sendable {
         /// A peer knows more of our changes: see `acknowledgements`.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
-        /// A peer doesn't take what this replica says; for good: nor what it says after another start.
-        case refusedBy(InstanceID, isForGood: Bool)
+        /// A peer doesn't take what this replica says; permanently: nor what it says after another start.
+        case refusedBy(InstanceID, isPermanent: Bool)
     }
 
     package struct Statistics: Sendable {
@@ -106,9 +106,9 @@ extension StateGossip {
             effects.append(.refused(id, .tooManyPeers(maximum: Limits.gossipPeersMaximum)))
             return
         }
-        let place = peers.firstIndex { id.bytes.lexicographicallyPrecedes($0.id.bytes) } ?? peers.count
-        peers.insert(Peer(id: id), at: place)
-        send(digest(store, wantsAnswer: true), place, &effects)
+        let index = peers.firstIndex { id.bytes.lexicographicallyPrecedes($0.id.bytes) } ?? peers.count
+        peers.insert(Peer(id: id), at: index)
+        send(digest(store, wantsAnswer: true), index, &effects)
         if nextDeadline == nil { nextDeadline = now.monotonic + Limits.gossipInterval }
     }
 
@@ -177,11 +177,11 @@ extension StateGossip {
             if digest.wantsAnswer { send(self.digest(store, wantsAnswer: false), index, &effects) }
             return receiveDigest(digest, index, &store, &effects)
         }
-        if case .refused(let name, let isForGood) = message {
+        if case .refused(let name, let isPermanent) = message {
             // Not of an earlier name, which is on its way still.
             guard name == store.replica else { return }
             peers[index].refuses = true
-            return effects.append(.refusedBy(id, isForGood: isForGood))
+            return effects.append(.refusedBy(id, isPermanent: isPermanent))
         }
         // Of one who has left, or hasn't said who it is, nothing is taken: see `Standing`.
         guard store.isAdmitted(peers[index].replica) else { return }
@@ -209,7 +209,8 @@ extension StateGossip {
         // An older one, that was overtaken, may name replicas that are forgotten since.
         guard digest.number > peers[index].digestNumber else { return }
         peers[index].digestNumber = digest.number
-        let (replica, version) = (digest.replica, digest.version)
+        let replica = digest.replica
+        let version = digest.version
         peers[index].replica = nil
         guard digest.group == group else {
             effects.append(.refused(peers[index].id, .otherGroup(digest.group, own: group)))
@@ -217,9 +218,9 @@ extension StateGossip {
         }
         do throws(JoinError) { try store.admit(digest) } catch {
             effects.append(.refused(peers[index].id, .join(error)))
-            var isForGood = false
-            if case .gone = error { isForGood = true }
-            return send(.refused(replica, isForGood: isForGood), index, &effects)
+            var isPermanent = false
+            if case .gone = error { isPermanent = true }
+            return send(.refused(replica, isPermanent: isPermanent), index, &effects)
         }
         peers[index].replica = replica
         if version[store.replica] > store.counter(of: store.replica) {
@@ -276,9 +277,9 @@ extension StateGossip {
     ) {
         var mutations: [Mutation] = []
         var origins = VersionVector()
-        for (place, bytes) in deltas.enumerated() {
+        for (position, bytes) in deltas.enumerated() {
             if bytes.count / Limits.largeElementBytes >= largeElements {
-                deferred = (Array(deltas[place...]), peers[index].id)
+                deferred = (Array(deltas[position...]), peers[index].id)
                 break
             }
             let delta: Delta
@@ -287,7 +288,7 @@ extension StateGossip {
                 break
             }
             if largeElements != .max, store.isLarge(delta, from: largeElements, isShared: isSnapshotRunning) {
-                deferred = (Array(deltas[place...]), peers[index].id)
+                deferred = (Array(deltas[position...]), peers[index].id)
                 break
             }
             peers[index].note(delta.origin, delta.to)

@@ -14,23 +14,23 @@ extension ReplicatedStore {
         out.unsigned(UInt64(removed.count))
         for hash in removed.sorted() { out.fixed(hash) }
         out.unsigned(UInt64(standings.count))
-        for (place, standing) in standings.enumerated() {
+        for (index, standing) in standings.enumerated() {
             standing.encode(into: &out)
             if standing == .free { continue }
-            replicas.names[place].encode(into: &out)
-            out.unsigned(seen[place])
+            replicas.names[index].encode(into: &out)
+            out.unsigned(seen[index])
         }
-        for (place, standing) in standings.enumerated() where standing.hasContext {
+        for (index, standing) in standings.enumerated() where standing.hasContext {
             for (other, counter) in seen.enumerated() where standings[other] != .free {
                 // How far behind us each is: mostly not at all.
-                let context = place == 0 ? seen : contexts[place]
+                let context = index == 0 ? seen : contexts[index]
                 out.unsigned(counter - min(counter, other < context.count ? context[other] : 0))
             }
         }
     }
 }
 
-extension Standing {
+extension ReplicaLifecycle {
     private enum Code: UInt8 { case free, live, left, sealed, retired }
 
     var hasContext: Bool {
@@ -62,9 +62,9 @@ extension Standing {
         case .live: self = .live
         case .left: self = .left
         case .sealed:
-            let place = try reader.unsigned()
-            guard place < UInt64(count) else { throw .unknown(what: "replica", value: place) }
-            let by = LocalDot(Int(place), try reader.counter())
+            let position = try reader.unsigned()
+            guard position < UInt64(count) else { throw .unknown(what: "replica", value: position) }
+            let by = LocalDot(Int(position), try reader.counter())
             self = .sealed(by: by, at: try reader.counter(), time: HybridTime(raw: try reader.unsigned()))
         case .retired: self = .retired(time: HybridTime(raw: try reader.unsigned()))
         }
@@ -80,14 +80,18 @@ extension StateImport.Head {
         birth = HybridTime(raw: try reader.unsigned())
         lastSeal = HybridTime(raw: try reader.unsigned())
         horizon = HybridTime(raw: try reader.unsigned())
-        (forgotten, removed) = ([], [])
+        forgotten = []
+        removed = []
         for _ in 0..<(try reader.count(of: "forgotten replicas", least: 9)) {
             forgotten.append(try ReplicaID(from: &reader))
         }
         for _ in 0..<(try reader.count(of: "removed replicas", least: 8)) {
             removed.append(try reader.fixed())
         }
-        (replicas, seen, standings, contexts) = ([], [], [], [])
+        replicas = []
+        seen = []
+        standings = []
+        contexts = []
         let count = try reader.count(of: "replicas")
         guard count > 0, count <= Limits.storeReplicasMaximum else {
             throw .tooLarge(what: "replicas", count: UInt64(count))
@@ -98,7 +102,7 @@ extension StateImport.Head {
     }
 
     private mutating func addReplica(_ reader: inout CompactReader, _ count: Int) throws(CompactError) {
-        let standing = try Standing(from: &reader, count: count)
+        let standing = try ReplicaLifecycle(from: &reader, count: count)
         standings.append(standing)
         let name = standing == .free ? ReplicaTable.nobody : try ReplicaID(from: &reader)
         replicas.append(name)
@@ -115,7 +119,7 @@ extension StateImport.Head {
     }
 
     private func context(
-        of standing: Standing, _ reader: inout CompactReader
+        of standing: ReplicaLifecycle, _ reader: inout CompactReader
     ) throws(CompactError) -> [UInt64] {
         guard standing.hasContext else { return [] }
         var context = seen

@@ -63,17 +63,19 @@ struct StateRanges: Sendable {
             if let entry = store.entries[key] { sum &+= store.hash(of: entry, key, withHollow: true) }
             sums.append(sum)
         }
-        (self.keys, self.sums) = (keys, sums)
+        self.keys = keys
+        self.sums = sums
     }
 
-    private func places(of range: KeyRange) -> Range<Int> {
-        let start = place(of: range.first)
-        return start..<(range.last == .max ? keys.count : place(of: range.last &+ 1))
+    private func positions(of range: KeyRange) -> Range<Int> {
+        let start = position(of: range.first)
+        return start..<(range.last == .max ? keys.count : position(of: range.last &+ 1))
     }
 
     /// Of the first key whose hash isn't lower.
-    private func place(of hash: UInt64) -> Int {
-        var (low, high) = (0, keys.count)
+    private func position(of hash: UInt64) -> Int {
+        var low = 0
+        var high = keys.count
         while low < high {
             let middle = (low + high) / 2
             if keys[middle].hash < hash { low = middle + 1 } else { high = middle }
@@ -81,20 +83,20 @@ struct StateRanges: Sendable {
         return low
     }
 
-    func count(in range: KeyRange) -> Int { places(of: range).count }
+    func count(in range: KeyRange) -> Int { positions(of: range).count }
 
     func hash(of range: KeyRange) -> UInt64 {
-        let places = places(of: range)
-        return sums[places.upperBound] &- sums[places.lowerBound]
+        let positions = positions(of: range)
+        return sums[positions.upperBound] &- sums[positions.lowerBound]
     }
 
-    func keys(in range: KeyRange) -> [ByteString] { places(of: range).map { keys[$0].key } }
+    func keys(in range: KeyRange) -> [ByteString] { positions(of: range).map { keys[$0].key } }
 
     func answer(_ question: RangeQuestion) -> RangeAnswer {
         guard let hash = question.hash else { return .taken }
-        let places = places(of: question.range)
-        if sums[places.upperBound] &- sums[places.lowerBound] == hash { return .equal }
-        return places.count <= StateRanges.takenMaximum || question.range.depth >= KeyRange.depthMaximum
+        let positions = positions(of: question.range)
+        if sums[positions.upperBound] &- sums[positions.lowerBound] == hash { return .equal }
+        return positions.count <= StateRanges.takenMaximum || question.range.depth >= KeyRange.depthMaximum
             ? .taken : .split
     }
 }
@@ -172,7 +174,8 @@ struct HeldState: Sendable {
 
     private func isTaken(_ key: ByteString) -> Bool {
         let hash = KeyRange.hash(of: key)
-        var (low, high) = (0, taken.count)
+        var low = 0
+        var high = taken.count
         while low < high {
             let middle = (low + high) / 2
             if taken[middle].first <= hash { low = middle + 1 } else { high = middle }

@@ -66,7 +66,7 @@ package struct StateImport: Sendable {
         /// `nobody` where a place is free.
         var replicas: [ReplicaID]
         var seen: [UInt64]
-        var standings: [Standing]
+        var standings: [ReplicaLifecycle]
         /// Of those that aren't retired.
         var contexts: [[UInt64]]
         var time: HybridTime

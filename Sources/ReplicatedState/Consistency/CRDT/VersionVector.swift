@@ -2,7 +2,7 @@
 
 import Primitives
 
-/// One replica between two unclean starts: a hash of the identity and data folder that it belongs to, and an
+/// One replica between two unclean starts: a hash of the identity and data directory that it belongs to, and an
 /// epoch, which is raised whenever the highest counter that was given out may be forgotten.
 package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let hash: UInt64
@@ -13,7 +13,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         self.epoch = epoch
     }
 
-    /// The replica of an instance's slot: the first eight bytes of a hash of whatever names it for good.
+    /// The replica of an instance's slot: the first eight bytes of a hash of whatever names it permanently.
     package init(naming bytes: [UInt8], epoch: UInt32) {
         var hash = StableHash()
         hash.combine(bytes)
@@ -87,11 +87,11 @@ package struct VersionVector: Hashable, Sendable {
 
     package subscript(replica: ReplicaID) -> UInt64 {
         get {
-            let index = place(of: replica)
+            let index = position(of: replica)
             return index < entries.count && entries[index].replica == replica ? entries[index].counter : 0
         }
         set {
-            let index = place(of: replica)
+            let index = position(of: replica)
             if index < entries.count, entries[index].replica == replica {
                 if newValue == 0 { entries.remove(at: index) } else { entries[index].counter = newValue }
             } else if newValue > 0 {
@@ -112,8 +112,9 @@ package struct VersionVector: Hashable, Sendable {
         }
     }
 
-    private func place(of replica: ReplicaID) -> Int {
-        var (low, high) = (0, entries.count)
+    private func position(of replica: ReplicaID) -> Int {
+        var low = 0
+        var high = entries.count
         while low < high {
             let middle = (low + high) / 2
             if entries[middle].replica < replica { low = middle + 1 } else { high = middle }

@@ -33,7 +33,8 @@ extension RaftCore {
         // While a voter catches up, the quorum needs all the others.
         guard voters.allSatisfy({ leaderState.peers[$0].isStreaming }) else { return [] }
         let order = voters.sorted { one, other in
-            let (one, other) = (leaderState.peers[one], leaderState.peers[other])
+            let one = leaderState.peers[one]
+            let other = leaderState.peers[other]
             return (one.isAwaiting ? 1 : 0, one.nextIndex, one.matchIndex) > (
                 other.isAwaiting ? 1 : 0, other.nextIndex, other.matchIndex
             )

@@ -54,7 +54,8 @@ extension RaftCore {
     package mutating func peerDisconnected(_ id: RaftNodeID, at now: MonotonicTime) {
         if !disconnected.contains(id) { disconnected.append(id) }
         guard leaderState == nil, leader == id else { return }
-        (heardAt, isLeaderless) = (nil, true)
+        heardAt = nil
+        isLeaderless = true
         resetElectionTimer(at: now)
     }
 

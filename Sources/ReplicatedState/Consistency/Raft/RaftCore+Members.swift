@@ -64,7 +64,8 @@ extension RaftCore {
         if !members.isVoter(id), log.membersIndex <= commitIndex {
             return becomeFollower(nil, term: hardState.currentTerm, at: now)
         }
-        let (timeout, gone) = (configuration.electionTimeout * 2, disconnected)
+        let timeout = configuration.electionTimeout * 2
+        let gone = disconnected
         let present = { (id: RaftNodeID) -> Bool in
             leaderState.peer(id).map { !gone.contains(id) && now < $0.heardAt + timeout } ?? false
         }
@@ -84,7 +85,8 @@ extension RaftCore {
             return
         }
         // Those that left are told of it, if they can be.
-        let (all, index) = (members.all, log.membersIndex)
+        let all = members.all
+        let index = log.membersIndex
         self.leaderState?.peers.removeAll {
             !all.contains($0.id) && ($0.matchIndex >= index || !present($0.id))
         }

@@ -134,7 +134,8 @@ extension RaftCore {
     /// Commits the entries that a quorum has, and confirms reads.
     mutating func updateCommitIndex(at now: MonotonicTime) {
         guard let leaderState else { return }
-        let (id, mutant) = (id, mutant)
+        let id = id
+        let mutant = mutant
         let mine = mutant == .countsUnstored ? log.last.index : durableIndex
         var members = log.members
         if mutant == .ignoresOutgoing { members.outgoing = [] }
@@ -259,7 +260,8 @@ extension RaftCore {
         let last = previous.index + UInt64(entries.count)
         let bytes = entries.reduce(0) { $0 + $1.bytes }
         if case .probing = peer.mode {
-            (peer.isAwaitingReply, peer.probeBytes) = (true, bytes)
+            peer.isAwaitingReply = true
+            peer.probeBytes = bytes
         } else {
             peer.nextIndex = last + 1
             peer.inFlight.append((last, bytes))

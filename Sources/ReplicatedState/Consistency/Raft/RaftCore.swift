@@ -98,7 +98,9 @@ package struct RaftCore: Sendable {
             entries: persistentState.entries)
         commitIndex = persistentState.snapshot.lastIncluded.index
         sessions = persistentState.snapshot.sessions
-        (written, durable, hardStateRecord) = (records, records, records)
+        written = records
+        durable = records
+        hardStateRecord = records
         durableIndex = log.last.index
         self.randomState = randomState
         electionDeadline = now
@@ -283,7 +285,7 @@ package struct RaftCore: Sendable {
         let duration = configuration.electionTimeout.nanoseconds
         let chance = (randomState >> 33) % max(duration, 1)
         electionDeadline =
-            now + MonotonicTime.Span(nanoseconds: isLeaderless ? chance / 4 : duration + chance)
+            now + MonotonicTime.Duration(nanoseconds: isLeaderless ? chance / 4 : duration + chance)
     }
 
     /// Sends the messages that the turn's inputs have caused.

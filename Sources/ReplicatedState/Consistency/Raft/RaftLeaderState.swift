@@ -46,7 +46,11 @@ struct RaftPeer: Sendable {
     mutating func probe(from index: UInt64) {
         mode = .probing
         nextIndex = max(matchIndex + 1, index)
-        (inFlight, inFlightBytes, isAwaitingReply, probeBytes, idleHeartbeats) = ([], 0, false, 0, 0)
+        inFlight = []
+        inFlightBytes = 0
+        isAwaitingReply = false
+        probeBytes = 0
+        idleHeartbeats = 0
     }
 
     /// A heartbeat has passed. What is on its way is sent again once it must be lost, the larger the later.

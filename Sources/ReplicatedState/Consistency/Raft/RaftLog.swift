@@ -76,7 +76,10 @@ struct RaftLog {
     /// The index before the longest run of entries that ends at `index` and fits in `bytes`.
     func start(ofLast bytes: Int, through index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
-        while let entry = self[start], entry.bytes <= left { (start, left) = (start - 1, left - entry.bytes) }
+        while let entry = self[start], entry.bytes <= left {
+            start = start - 1
+            left = left - entry.bytes
+        }
         return start
     }
 

@@ -95,7 +95,8 @@ extension RaftMessage {
             return .requestVoteReply(RequestVoteReply(isPreVote: flags & 1 != 0, isGranted: flags & 2 != 0))
         case .appendEntries:
             let previous = try RaftPosition(from: &reader)
-            let (commit, round) = (try reader.unsigned(), try reader.unsigned())
+            let commit = try reader.unsigned()
+            let round = try reader.unsigned()
             var entries: [RaftEntry] = []
             while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
             return .appendEntries(
@@ -107,7 +108,8 @@ extension RaftMessage {
         case .request: return .request(try RaftRequestID(from: &reader), try reader.take(reader.remaining))
         case .installSnapshot:
             let snapshot = try RaftSnapshotID(from: &reader)
-            let (offset, round) = (try reader.unsigned(), try reader.unsigned())
+            let offset = try reader.unsigned()
+            let round = try reader.unsigned()
             let bytes = try reader.take(reader.remaining)
             guard offset <= snapshot.bytes, UInt64(bytes.count) <= snapshot.bytes - offset else {
                 throw .tooLarge(what: "piece", count: offset)

@@ -55,7 +55,8 @@ package struct RaftSnapshot: Hashable, Sendable {
             guard sessions.rows.last.map({ $0.node < node }) ?? true else {
                 throw .notCanonical(at: reader.offset)
             }
-            let (incarnation, settled) = (try reader.unsigned(), try reader.index())
+            let incarnation = try reader.unsigned()
+            let settled = try reader.index()
             var answers: [[UInt8]] = []
             for _ in 0..<(try reader.count(of: "answers")) {
                 answers.append(try reader.take(try reader.count(of: "bytes")))
@@ -72,7 +73,7 @@ package enum RaftRecord: Hashable, Sendable {
     /// Replaces what was at `index`, and of all after it.
     case entry(index: UInt64, RaftEntry)
     case hardState(HardState)
-    /// The log begins anew after this position: a group forms, or a witness moves on.
+    /// The log begins again after this position: a group forms, or a witness moves on.
     case begin(RaftPosition, RaftMembership)
 
     var type: UInt8 {

@@ -119,7 +119,8 @@ package struct RaftStorage: Sendable {
             written = end
         }
         log.endSnapshot()
-        (stream, written) = ([], 0)
+        stream = []
+        written = 0
     }
 
     // MARK: The log's effects
@@ -136,7 +137,9 @@ package struct RaftStorage: Sendable {
         switch effect {
         case .perform(let job): effects.append(.perform(job))
         case .chunk(let bytes): stream += bytes
-        case .forget: (stream, persistentState) = ([], PersistentState())
+        case .forget:
+            stream = []
+            persistentState = PersistentState()
         case .record(_, let type, let payload): replay(type, payload)
         case .opened(let opening):
             readSnapshot()
@@ -157,7 +160,10 @@ package struct RaftStorage: Sendable {
             }
             purpose = nil
         // A snapshot that came is tried again.
-        case .snapshotFailed: (purpose, stream, written) = (nil, [], 0)
+        case .snapshotFailed:
+            purpose = nil
+            stream = []
+            written = 0
         case .closed: effects.append(.closed)
         case .crash(let reason): effects.append(.crash(reason))
         case .full: effects.append(.full(true))

@@ -86,14 +86,14 @@ package struct HardState: Hashable, Sendable {
 /// after `electionTimeout`, or up to twice that.
 package struct RaftConfiguration: Hashable, Sendable {
     package var id: RaftNodeID
-    package var heartbeatInterval: MonotonicTime.Span
-    package var electionTimeout: MonotonicTime.Span
+    package var heartbeatInterval: MonotonicTime.Duration
+    package var electionTimeout: MonotonicTime.Duration
     /// A witness holds no state, and never leads.
     package var isWitness: Bool
     /// Replicas beyond this number have all of the state and don't vote.
     package var votersMaximum: Int
     /// A voter that is silent for so long is replaced by a learner that has caught up.
-    package var replacement: MonotonicTime.Span
+    package var replacement: MonotonicTime.Duration
     /// The number of compacted entries that stay in memory for lagging followers.
     package var entriesKept: UInt64
     /// The limit of those entries' bytes.
@@ -101,14 +101,14 @@ package struct RaftConfiguration: Hashable, Sendable {
     /// The size of a snapshot's chunk, and of one message's entries unless a single entry is larger.
     package var batchBytes: Int
     /// The delay of entries to followers that the quorum doesn't need; nil: no delay.
-    package var deferral: MonotonicTime.Span?
+    package var deferral: MonotonicTime.Duration?
 
     package init(
-        id: RaftNodeID, heartbeatInterval: MonotonicTime.Span = .milliseconds(50),
-        electionTimeout: MonotonicTime.Span = .milliseconds(250), isWitness: Bool = false,
-        votersMaximum: Int = .max, replacement: MonotonicTime.Span = .seconds(300),
+        id: RaftNodeID, heartbeatInterval: MonotonicTime.Duration = .milliseconds(50),
+        electionTimeout: MonotonicTime.Duration = .milliseconds(250), isWitness: Bool = false,
+        votersMaximum: Int = .max, replacement: MonotonicTime.Duration = .seconds(300),
         entriesKept: UInt64 = Limits.raftEntriesKept, batchBytes: Int = Limits.raftBatchBytesMaximum,
-        deferral: MonotonicTime.Span? = nil
+        deferral: MonotonicTime.Duration? = nil
     ) {
         self.id = id
         self.heartbeatInterval = heartbeatInterval

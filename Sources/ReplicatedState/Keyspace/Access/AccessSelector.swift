@@ -30,8 +30,8 @@ struct AccessSelector {
     ]
 
     /// The commands of each category.
-    static let members: [String: [Command]] = {
-        var members: [String: [Command]] = [:]
+    static let members: [String: [RedisCommand]] = {
+        var members: [String: [RedisCommand]] = [:]
         for command in CommandTable.standard.numbered {
             for name in command.categories.split(separator: " ") {
                 members[String(name), default: []].append(command)
@@ -45,7 +45,7 @@ struct AccessSelector {
     private var hasAllKeys: Bool { keys.contains { $0.pattern == "*" && $0.reads && $0.writes } }
     private var hasAllChannels: Bool { channels == ["*"] }
 
-    /// The rules that make it anew.
+    /// The rules that make it again.
     var rules: [ByteString] {
         keys.map(\.rule) + (hasAllChannels ? [] : ["resetchannels"]) + channelRules
             + commandRules.map { ByteString($0) }
@@ -82,11 +82,11 @@ struct AccessSelector {
         guard !letters.isEmpty, letters.allSatisfy({ $0 == "r" || $0 == "w" }), pattern.isAccessName else {
             throw .syntax
         }
-        let place = keys.firstIndex { $0.pattern == pattern } ?? keys.count
-        if place == keys.count { keys.append(KeyPattern(pattern: pattern, reads: false, writes: false)) }
-        if letters.contains("r") { keys[place].reads = true }
-        if letters.contains("w") { keys[place].writes = true }
-        if hasAllKeys { keys = [keys[place]] }
+        let index = keys.firstIndex { $0.pattern == pattern } ?? keys.count
+        if index == keys.count { keys.append(KeyPattern(pattern: pattern, reads: false, writes: false)) }
+        if letters.contains("r") { keys[index].reads = true }
+        if letters.contains("w") { keys[index].writes = true }
+        if hasAllKeys { keys = [keys[index]] }
     }
 
     private mutating func addCommands(_ rule: String) throws(AccessRuleError) {
@@ -108,7 +108,8 @@ struct AccessSelector {
 
     /// - Returns: Whether the rule may come to matter in a later release, even if it changes nothing in this one.
     private mutating func follow(_ rule: String) throws(AccessRuleError) -> Bool {
-        let (allows, name) = (rule.hasPrefix("+"), String(rule.dropFirst()))
+        let allows = rule.hasPrefix("+")
+        let name = String(rule.dropFirst())
         let table = CommandTable.standard
         if name == "@all" {
             set(table.numbered, allows)
@@ -135,7 +136,7 @@ struct AccessSelector {
         return false
     }
 
-    private mutating func set(_ commands: [Command], _ allows: Bool) {
+    private mutating func set(_ commands: [RedisCommand], _ allows: Bool) {
         for command in commands {
             allowed[command.number] = allows
             firstArguments[command.number] = nil
@@ -145,7 +146,7 @@ struct AccessSelector {
     // MARK: Calls
 
     /// Nil: the call is allowed.
-    func denial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         if !allowed[command.number], !command.flags.contains(.noAuth) {
             guard words.count > 1, firstArguments[command.number]?.contains(words[1].lowercased) == true
             else { return AccessDenial(reason: .command, object: ByteString(command.name)) }
@@ -154,40 +155,44 @@ struct AccessSelector {
         return hasAllKeys ? nil : keyDenial(of: command, words)
     }
 
-    private func keyDenial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+    private func keyDenial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         for spec in AccessSelector.keySpecs[command.number] {
             let flags = spec.flags.contains("variable_flags") ? command.flags(of: words) : spec.flags
             let reads = flags.contains("access")
             let writes = flags.contains { $0 == "insert" || $0 == "update" || $0 == "delete" }
-            for place in spec.possiblePlaces(in: words) {
+            for position in spec.possiblePositions(in: words) {
                 let isAllowed = keys.contains {
                     (!reads || $0.reads) && (!writes || $0.writes)
-                        && ($0.pattern == "*" || GlobPattern($0.pattern).matches(words[place]))
+                        && ($0.pattern == "*" || GlobPattern($0.pattern).matches(words[position]))
                 }
-                if !isAllowed { return AccessDenial(reason: .key, object: words[place], place: place) }
+                if !isAllowed {
+                    return AccessDenial(reason: .key, object: words[position], position: position)
+                }
             }
         }
         // The patterns of SORT can reach any key.
         guard command.name.hasPrefix("sort"), !keys.contains(where: { $0.pattern == "*" && $0.reads }) else {
             return nil
         }
-        for place in words.indices.dropFirst(3) where words[place].bytes.contains(UInt8(ascii: "*")) {
-            guard words[place - 1].isWord("by") || words[place - 1].isWord("get") else { continue }
-            let option = words[place - 1].text.uppercased()
-            return AccessDenial(reason: .key, object: words[place], place: place, sortOption: option)
+        for index in words.indices.dropFirst(3) where words[index].bytes.contains(UInt8(ascii: "*")) {
+            guard words[index - 1].isWord("by") || words[index - 1].isWord("get") else { continue }
+            let option = words[index - 1].text.uppercased()
+            return AccessDenial(reason: .key, object: words[index], position: index, sortOption: option)
         }
         return nil
     }
 
-    private func channelDenial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
-        let places: Range<Int>
+    private func channelDenial(of command: RedisCommand, _ words: ContiguousArray<ByteString>)
+        -> AccessDenial?
+    {
+        let positions: Range<Int>
         switch command.name {
-        case "publish", "spublish": places = 1..<2
-        case "subscribe", "ssubscribe", "psubscribe": places = 1..<words.count
+        case "publish", "spublish": positions = 1..<2
+        case "subscribe", "ssubscribe", "psubscribe": positions = 1..<words.count
         default: return nil
         }
-        let place = places.first { !allows(words[$0], isPattern: command.name == "psubscribe") }
-        return place.map { AccessDenial(reason: .channel, object: words[$0], place: $0) }
+        let position = positions.first { !allows(words[$0], isPattern: command.name == "psubscribe") }
+        return position.map { AccessDenial(reason: .channel, object: words[$0], position: $0) }
     }
 
     /// A client's pattern is allowed if it is one of the user's, letter for letter.
@@ -206,7 +211,7 @@ struct AccessDenial {
     /// The name of the command, key or channel.
     let object: ByteString
     /// Of that word in the call.
-    var place = 0
+    var position = 0
     var sortOption: String?
 }
 
@@ -239,17 +244,17 @@ extension ByteString {
 extension KeySpec {
     /// Every word that the command may take for a key. A keyword can also be the value of another option, so the words
     /// behind each of its occurrences count.
-    fileprivate func possiblePlaces(in words: ContiguousArray<ByteString>) -> [Int] {
+    fileprivate func possiblePositions(in words: ContiguousArray<ByteString>) -> [Int] {
         let parts = begin.split(separator: ":")
-        guard parts.count == 2, let start = Int(parts[1]) else { return places(in: words) ?? [] }
+        guard parts.count == 2, let start = Int(parts[1]) else { return positions(in: words) ?? [] }
         let keyword = ByteString(parts[0]).lowercased
         let isHalved = find.hasSuffix(":2")
         var found: [Int] = []
-        for place in words.indices.dropFirst(max(start, 1)) where words[place].lowercased == keyword {
-            if isHalved, (words.count - place) % 2 == 0 { continue }
+        for index in words.indices.dropFirst(max(start, 1)) where words[index].lowercased == keyword {
+            if isHalved, (words.count - index) % 2 == 0 { continue }
             var spec = self
-            spec.begin = Substring(String(place + 1))
-            found += spec.places(in: words) ?? []
+            spec.begin = Substring(String(index + 1))
+            found += spec.positions(in: words) ?? []
             // The work stays linear, however often the keyword comes.
             if found.count > 2 * words.count { return Array(words.indices.dropFirst()) }
         }

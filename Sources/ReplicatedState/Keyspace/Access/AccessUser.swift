@@ -23,7 +23,7 @@ struct AccessUser {
         [isOn ? "on" : "off"] + (needsNoPassword ? ["nopass"] : []) + (sanitizing.map { [$0] } ?? [])
     }
 
-    /// The rules that make it anew.
+    /// The rules that make it again.
     var rules: [ByteString] {
         flags + passwords.map { ByteString([UInt8(ascii: "#")] + $0.bytes) } + selectors[0].rules
             + selectors.dropFirst().map { ByteString([UInt8(ascii: "(")] + $0.rules.spaced.bytes + [41]) }
@@ -43,18 +43,18 @@ struct AccessUser {
     }
 
     /// The words of ACL SETUSER, of which several may make one selector.
-    mutating func apply(_ words: ArraySlice<ByteString>) throws(CommandError) {
+    mutating func apply(_ words: ArraySlice<ByteString>) throws(RedisError) {
         var words = words
         while let first = words.popFirst() {
             var rule = first
             while rule.first == UInt8(ascii: "("), rule.bytes.last != UInt8(ascii: ")") {
                 guard let next = words.popFirst() else {
-                    throw CommandError("Unmatched parenthesis in acl selector starting at '", first, "'.")
+                    throw RedisError("Unmatched parenthesis in acl selector starting at '", first, "'.")
                 }
                 rule = [rule, next].spaced
             }
             do { try apply(rule) } catch {
-                throw CommandError("Error in ACL SETUSER modifier '", rule, "': " + error.text)
+                throw RedisError("Error in ACL SETUSER modifier '", rule, "': " + error.text)
             }
         }
     }
@@ -65,8 +65,12 @@ struct AccessUser {
         case ("", _): break
         case ("on", _): isOn = true
         case ("off", _): isOn = false
-        case ("nopass", _): (needsNoPassword, passwords) = (true, [])
-        case ("resetpass", _): (needsNoPassword, passwords) = (false, [])
+        case ("nopass", _):
+            needsNoPassword = true
+            passwords = []
+        case ("resetpass", _):
+            needsNoPassword = false
+            passwords = []
         case ("sanitize-payload", _), ("skip-sanitize-payload", _): sanitizing = rule.lowercased
         case ("clearselectors", _): selectors = [selectors[0]]
         case ("reset", _): self = AccessUser()
@@ -99,8 +103,8 @@ struct AccessUser {
     }
 
     private mutating func remove(_ hash: ByteString) throws(AccessRuleError) {
-        guard let place = passwords.firstIndex(of: hash) else { throw .noSuchPassword }
-        passwords.remove(at: place)
+        guard let index = passwords.firstIndex(of: hash) else { throw .noSuchPassword }
+        passwords.remove(at: index)
     }
 
     mutating func require(_ password: ByteString) {
@@ -117,11 +121,11 @@ struct AccessUser {
     // MARK: Calls
 
     /// Nil: the call is allowed. Else the denial of the selector that came furthest.
-    func denial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         var furthest: AccessDenial?
         for selector in selectors {
             guard let denial = selector.denial(of: command, words) else { return nil }
-            if denial.place > furthest?.place ?? -1 { furthest = denial }
+            if denial.position > furthest?.position ?? -1 { furthest = denial }
         }
         return furthest
     }

@@ -29,11 +29,11 @@ extension StateServer {
 
     // MARK: Signing in
 
-    mutating func authenticate() throws(CommandError) {
+    mutating func authenticate() throws(RedisError) {
         let arguments = keyspace.arguments
         guard arguments.count <= 3 else { throw .syntax }
         if arguments.count == 2, user(AccessUser.defaultName)?.needsNoPassword == true {
-            throw CommandError(
+            throw RedisError(
                 "AUTH <password> called without any password configured for the default user. Are you sure "
                     + "your configuration is correct?")
         }
@@ -42,13 +42,14 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    mutating func authenticate(_ name: ByteString, _ password: ByteString) throws(CommandError) {
+    mutating func authenticate(_ name: ByteString, _ password: ByteString) throws(RedisError) {
         // It takes as long for a name that isn't known.
         guard (user(name) ?? AccessUser()).accepts(password) else {
             log(AccessDenial(reason: .auth, object: "AUTH"), of: name)
-            throw CommandError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
+            throw RedisError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
         }
-        (current.user, current.isAuthenticated) = (name, true)
+        current.user = name
+        current.isAuthenticated = true
         current.hasSignedIn = name != AccessUser.defaultName || !isDefaultUserOpen
     }
 
@@ -56,27 +57,29 @@ extension StateServer {
     func keepAccess(_ client: StateClient, after words: ContiguousArray<ByteString>) {
         guard words.count > 2, words[0].isWord("acl"), words[1].isWord("setuser"), words[2] == client.user
         else { return }
-        (client.isAuthenticated, client.hasSignedIn) = (true, true)
+        client.isAuthenticated = true
+        client.hasSignedIn = true
     }
 
     // MARK: Calls
 
     /// Why the current connection may not make this call.
-    func denial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
         if let user = administration.users[current.user] { return user.denial(of: command, words) }
         return current.user == AccessUser.defaultName ? nil : AccessUser().denial(of: command, words)
     }
 
     /// Refuses the call in the keyspace's arguments, in the words of the place where it was made.
-    mutating func admitToUser(_ command: Command, isInExec: Bool = false) throws(CommandError) {
+    mutating func admitToUser(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
         guard let denial = denial(of: command, keyspace.arguments) else { return }
         log(denial, of: current.user, isInExec: isInExec)
         if let option = denial.sortOption {
-            throw CommandError("\(option) option of SORT denied due to insufficient ACL permissions.")
+            throw RedisError("\(option) option of SORT denied due to insufficient ACL permissions.")
         }
-        let (isCommand, kind) = (denial.reason == .command, denial.reason.rawValue)
+        let isCommand = denial.reason == .command
+        let kind = denial.reason.rawValue
         if keyspace.isInScript {
-            throw CommandError(
+            throw RedisError(
                 "The user executing the script can't "
                     + (isCommand
                         ? "run this command or subcommand"
@@ -86,7 +89,7 @@ extension StateServer {
         }
         let deed =
             isCommand ? "run the '\(command.name)' command" : "access one of the \(kind)s used as arguments"
-        throw CommandError(
+        throw RedisError(
             coded: "NOPERM " + (isInExec ? "the rules have changed since the command was queued: " : "")
                 + "this user has no permissions to " + deed)
     }
@@ -113,7 +116,8 @@ extension StateServer {
 
     /// Reads what has changed in the catalog.
     mutating func readCatalog() {
-        var (hasUsers, hasLibraries) = (false, false)
+        var hasUsers = false
+        var hasLibraries = false
         for key in keyspace.catalog.changed {
             guard let (kind, name) = Catalog.entry(key) else { continue }
             let words = keyspace.catalog.entries[key].map(Catalog.words)
@@ -184,9 +188,9 @@ extension StateServer {
 extension GroupCalls {
     fileprivate func mapCommands(_ change: ([ByteString]) -> [ByteString]) -> GroupCalls {
         var changed = self
-        for (place, call) in calls.enumerated() {
-            changed.calls[place].transaction = call.transaction?.map(change)
-            if call.transaction == nil { changed.calls[place].words = change(call.words) }
+        for (index, call) in calls.enumerated() {
+            changed.calls[index].transaction = call.transaction?.map(change)
+            if call.transaction == nil { changed.calls[index].words = change(call.words) }
         }
         return changed
     }

@@ -18,18 +18,19 @@ extension StateServer {
         for word in words { keyspace.reply.bulk(word) }
     }
 
-    mutating func setUser() throws(CommandError) {
-        let (name, words) = (keyspace.arguments[2], keyspace.arguments[3...])
+    mutating func setUser() throws(RedisError) {
+        let name = keyspace.arguments[2]
+        let words = keyspace.arguments[3...]
         guard name.isAccessName else {
-            throw CommandError("Usernames can't contain spaces or null characters")
+            throw RedisError("Usernames can't contain spaces or null characters")
         }
-        guard 1...256 ~= name.count else { throw CommandError("a user's name has 1 to 256 bytes") }
+        guard 1...256 ~= name.count else { throw RedisError("a user's name has 1 to 256 bytes") }
         let isDefault = name == AccessUser.defaultName
-        let tooLong = CommandError("a user's rules have at most \(Limits.stateUserRulesBytesMaximum) bytes")
+        let tooLong = RedisError("a user's rules have at most \(Limits.stateUserRulesBytesMaximum) bytes")
         guard Array(words).spaced.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
         guard administration.users[name] != nil || administration.users.count < Limits.stateUsersMaximum
         else {
-            throw CommandError("there are \(Limits.stateUsersMaximum) users: use ACL DELUSER")
+            throw RedisError("there are \(Limits.stateUsersMaximum) users: use ACL DELUSER")
         }
         var user = administration.users[name] ?? (isDefault ? .unrestricted : AccessUser())
         try user.apply(words)
@@ -41,10 +42,10 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    mutating func deleteUsers() throws(CommandError) {
+    mutating func deleteUsers() throws(RedisError) {
         let names = Set(keyspace.arguments[2...])
         if names.contains(AccessUser.defaultName) {
-            throw CommandError("The 'default' user cannot be removed")
+            throw RedisError("The 'default' user cannot be removed")
         }
         let known = names.filter { administration.users[$0] != nil }.sorted()
         for name in known { keyspace.setCatalog(.user, name, nil) }
@@ -80,45 +81,46 @@ extension StateServer {
         }
     }
 
-    mutating func listCategories() throws(CommandError) {
+    mutating func listCategories() throws(RedisError) {
         try allowWords(atMost: 3)
         guard keyspace.arguments.count == 3 else {
             return write(AccessSelector.categories.map { ByteString($0) })
         }
         guard let members = AccessSelector.members[keyspace.arguments[2].lowercased.text] else {
-            throw CommandError("Unknown category '", keyspace.arguments[2], "'")
+            throw RedisError("Unknown category '", keyspace.arguments[2], "'")
         }
         write(members.map { ByteString($0.name) })
     }
 
-    mutating func dryRun() throws(CommandError) {
-        let (name, words) = (keyspace.arguments[2], ContiguousArray(keyspace.arguments[3...]))
-        guard let user = user(name) else { throw CommandError("User '", name, "' not found") }
+    mutating func dryRun() throws(RedisError) {
+        let name = keyspace.arguments[2]
+        let words = ContiguousArray(keyspace.arguments[3...])
+        guard let user = user(name) else { throw RedisError("User '", name, "' not found") }
         guard let command = table.command(calledBy: words) else {
-            throw CommandError("Command '", words[0], "' not found")
+            throw RedisError("Command '", words[0], "' not found")
         }
         guard command.allowsCount(words.count) else { throw .arity(command.name) }
         guard let denial = user.denial(of: command, words) else { return keyspace.reply.ok() }
-        let verb = denial.reason == .command ? "run" : "access"
+        let action = denial.reason == .command ? "run" : "access"
         keyspace.reply.bulk(
-            "This user has no permissions to \(verb) the '\(denial.object.text)' \(denial.reason)")
+            "This user has no permissions to \(action) the '\(denial.object.text)' \(denial.reason)")
     }
 
-    mutating func generatePassword() throws(CommandError) {
+    mutating func generatePassword() throws(RedisError) {
         try allowWords(atMost: 3)
         let bits = keyspace.arguments.count == 3 ? try keyspace.integer(2) : 256
         guard 1...4096 ~= bits else {
-            throw CommandError(
+            throw RedisError(
                 "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096"
             )
         }
         guard let next = configuration.system.secretNumber else {
-            throw CommandError("this server has no random numbers")
+            throw RedisError("this server has no random numbers")
         }
         keyspace.reply.bulk(ByteString((0..<(bits + 3) / 4).map { _ in Hex.digit(UInt8(next() & 15)) }))
     }
 
-    mutating func listDenials() throws(CommandError) {
+    mutating func listDenials() throws(RedisError) {
         try allowWords(atMost: 3)
         var count: Int64 = 10
         if keyspace.arguments.count == 3 {
@@ -146,16 +148,16 @@ extension StateServer {
     }
 
     /// ACL LOAD and ACL SAVE.
-    mutating func refuseUserFile() throws(CommandError) {
-        throw CommandError(
+    mutating func refuseUserFile() throws(RedisError) {
+        throw RedisError(
             "This Redis instance is not configured to use an ACL file: users are stored with the keys, at once"
         )
     }
 
     /// Of a subcommand that takes some optional words.
-    func allowWords(atMost count: Int) throws(CommandError) {
+    func allowWords(atMost count: Int) throws(RedisError) {
         guard keyspace.arguments.count > count else { return }
-        throw CommandError(
+        throw RedisError(
             "unknown subcommand or wrong number of arguments for '", keyspace.arguments[1],
             "'. Try \(keyspace.arguments[0].text.uppercased()) HELP.")
     }

@@ -7,20 +7,20 @@ extension Keyspace {
 
         var kind: Kind
         var overflow: Overflow
-        var place: Int
+        var position: Int
         var field: BitField
         var number: Int64 = 0
     }
 
-    mutating func bitField(isReadOnly: Bool) throws(CommandError) {
+    mutating func bitField(isReadOnly: Bool) throws(RedisError) {
         let (steps, last) = try fieldSteps()
         guard let last else {
             let string = try stringToRead(arguments[1])?.bytes ?? []
             reply.array(steps.count)
-            for step in steps { reply.integer(step.field.value(at: step.place, of: string)) }
+            for step in steps { reply.integer(step.field.value(at: step.position, of: string)) }
             return
         }
-        if isReadOnly { throw CommandError("BITFIELD_RO only supports the GET subcommand") }
+        if isReadOnly { throw RedisError("BITFIELD_RO only supports the GET subcommand") }
         var answers: [Int64?] = []
         try changeBits(upTo: last) { bytes in
             var count = 0
@@ -32,14 +32,14 @@ extension Keyspace {
     }
 
     /// What is to be done, and the last bit that is written; nil: none is.
-    private func fieldSteps() throws(CommandError) -> ([FieldStep], last: Int?) {
+    private func fieldSteps() throws(RedisError) -> ([FieldStep], last: Int?) {
         var steps: [FieldStep] = []
         var overflow = FieldStep.Overflow.wrap
         var last: Int?
-        var place = 2
-        while place < arguments.count {
-            let word = arguments[place]
-            let left = arguments.count - place - 1
+        var position = 2
+        while position < arguments.count {
+            let word = arguments[position]
+            let left = arguments.count - position - 1
             let kind: FieldStep.Kind
             if word.isWord("get"), left >= 2 {
                 kind = .get
@@ -48,39 +48,39 @@ extension Keyspace {
             } else if word.isWord("incrby"), left >= 3 {
                 kind = .increase
             } else if word.isWord("overflow"), left >= 1 {
-                overflow = try self.overflow(place + 1)
-                place += 2
+                overflow = try self.overflow(position + 1)
+                position += 2
                 continue
             } else {
                 throw .syntax
             }
-            guard let field = BitField(arguments[place + 1]) else {
-                throw CommandError(
+            guard let field = BitField(arguments[position + 1]) else {
+                throw RedisError(
                     "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 "
                         + "is.")
             }
-            let offset = try bitOffset(place + 2, width: Int64(field.width))
-            var step = FieldStep(kind: kind, overflow: overflow, place: offset, field: field)
+            let offset = try bitOffset(position + 2, width: Int64(field.width))
+            var step = FieldStep(kind: kind, overflow: overflow, position: offset, field: field)
             if kind != .get {
                 last = max(last ?? 0, offset + field.width - 1)
-                step.number = try integer(place + 3)
+                step.number = try integer(position + 3)
             }
             steps.append(step)
-            place += kind == .get ? 3 : 4
+            position += kind == .get ? 3 : 4
         }
         return (steps, last)
     }
 
-    private func overflow(_ index: Int) throws(CommandError) -> FieldStep.Overflow {
+    private func overflow(_ index: Int) throws(RedisError) -> FieldStep.Overflow {
         if arguments[index].isWord("wrap") { return .wrap }
         if arguments[index].isWord("sat") { return .saturate }
         if arguments[index].isWord("fail") { return .fail }
-        throw CommandError("Invalid OVERFLOW type specified")
+        throw RedisError("Invalid OVERFLOW type specified")
     }
 
     /// The answer of one step; nil: it would have overflowed, and did nothing.
     private static func run(_ step: FieldStep, on bytes: inout [UInt8], _ count: inout Int) -> Int64? {
-        let old = step.field.value(at: step.place, of: bytes)
+        let old = step.field.value(at: step.position, of: bytes)
         guard step.kind != .get else { return old }
         let isSum = step.kind == .increase
         let base = isSum ? old : step.number
@@ -93,7 +93,7 @@ extension Keyspace {
             case .saturate: new = isHigh ? step.field.highest : step.field.lowest
             }
         }
-        step.field.set(new, at: step.place, of: &bytes)
+        step.field.set(new, at: step.position, of: &bytes)
         if old != new { count += 1 }
         return isSum ? new : old
     }
@@ -125,7 +125,8 @@ struct BitField {
     /// Whether the sum leaves the field, at its high end or its low one; nil: it doesn't.
     func overflows(_ base: Int64, _ added: Int64) -> Bool? {
         guard isSigned else {
-            let (value, most) = (UInt64(bitPattern: base), UInt64(highest))
+            let value = UInt64(bitPattern: base)
+            let most = UInt64(highest)
             let room = Int64(bitPattern: most &- value)
             if value > most || added > 0 && added > room { return true }
             return added < 0 && added < 0 &- base ? false : nil
@@ -146,9 +147,9 @@ struct BitField {
     }
 
     /// Bits beyond the end are zeros.
-    func value(at place: Int, of bytes: [UInt8]) -> Int64 {
+    func value(at index: Int, of bytes: [UInt8]) -> Int64 {
         var number: UInt64 = 0
-        for bit in place..<place + width {
+        for bit in index..<index + width {
             let byte = bit >> 3 < bytes.count ? bytes[bit >> 3] : 0
             number = number << 1 | UInt64(byte >> UInt8(7 - bit & 7) & 1)
         }
@@ -156,9 +157,9 @@ struct BitField {
     }
 
     /// The field lies within the bytes.
-    func set(_ number: Int64, at place: Int, of bytes: inout [UInt8]) {
+    func set(_ number: Int64, at position: Int, of bytes: inout [UInt8]) {
         for index in 0..<width {
-            let bit = place + index
+            let bit = position + index
             let mask: UInt8 = 0x80 >> UInt8(bit & 7)
             if number >> Int64(width - 1 - index) & 1 == 1 {
                 bytes[bit >> 3] |= mask

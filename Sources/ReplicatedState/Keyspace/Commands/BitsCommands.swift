@@ -1,34 +1,34 @@
 // Strings as bits: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP (bitops.c). Bit 0 is the highest of the first byte.
 
 extension Keyspace {
-    mutating func setBit() throws(CommandError) {
-        let place = try bitOffset(2)
+    mutating func setBit() throws(RedisError) {
+        let position = try bitOffset(2)
         guard let bit = arguments[3].integer, bit == 0 || bit == 1 else {
-            throw CommandError("bit is not an integer or out of range")
+            throw RedisError("bit is not an integer or out of range")
         }
         var old: UInt8 = 0
-        try changeBits(upTo: place) { bytes in
-            let mask = Keyspace.mask(place)
-            old = bytes[place >> 3] & mask == 0 ? 0 : 1
-            if bit == 1 { bytes[place >> 3] |= mask } else { bytes[place >> 3] &= ~mask }
+        try changeBits(upTo: position) { bytes in
+            let mask = Keyspace.mask(position)
+            old = bytes[position >> 3] & mask == 0 ? 0 : 1
+            if bit == 1 { bytes[position >> 3] |= mask } else { bytes[position >> 3] &= ~mask }
             return old == bit ? 0 : 1
         }
         reply.integer(Int(old))
     }
 
-    mutating func getBit() throws(CommandError) {
-        let place = try bitOffset(2)
-        guard let string = try stringToRead(arguments[1]), place >> 3 < string.count else {
+    mutating func getBit() throws(RedisError) {
+        let position = try bitOffset(2)
+        guard let string = try stringToRead(arguments[1]), position >> 3 < string.count else {
             return reply.integer(0)
         }
-        reply.integer(string[place >> 3] & Keyspace.mask(place) == 0 ? 0 : 1)
+        reply.integer(string[position >> 3] & Keyspace.mask(position) == 0 ? 0 : 1)
     }
 
-    private static func mask(_ place: Int) -> UInt8 { 0x80 >> UInt8(truncatingIfNeeded: place & 7) }
+    private static func mask(_ index: Int) -> UInt8 { 0x80 >> UInt8(truncatingIfNeeded: index & 7) }
 
     /// Where a bit stands. `width`: of a field, whose number `#n` counts fields.
-    func bitOffset(_ index: Int, width: Int64 = 0) throws(CommandError) -> Int {
-        let refusal = CommandError("bit offset is not an integer or out of range")
+    func bitOffset(_ index: Int, width: Int64 = 0) throws(RedisError) -> Int {
+        let refusal = RedisError("bit offset is not an integer or out of range")
         let isField = width > 0 && arguments[index].first == UInt8(ascii: "#")
         let word = isField ? ByteString(Array(arguments[index].bytes.dropFirst())) : arguments[index]
         guard var offset = word.integer else { throw refusal }
@@ -42,7 +42,7 @@ extension Keyspace {
     /// - Parameter change: Answers how many changes it made.
     mutating func changeBits(
         upTo last: Int, _ change: (inout [UInt8]) -> Int
-    ) throws(CommandError) {
+    ) throws(RedisError) {
         let key = arguments[1]
         let existing = find(key)
         if let existing, value(at: existing).kind != .string { throw .wrongType }
@@ -70,12 +70,13 @@ extension Keyspace {
 
     // MARK: BITCOUNT, BITPOS
 
-    mutating func countBits() throws(CommandError) {
+    mutating func countBits() throws(RedisError) {
         guard let string = try stringToRead(arguments[1]) else { return reply.integer(0) }
         guard arguments.count == 2 || arguments.count == 4 || arguments.count == 5 else { throw .syntax }
         var bits = 0..<string.count * 8
         if arguments.count > 2 {
-            let (start, end) = (try integer(2), try integer(3))
+            let start = try integer(2)
+            let end = try integer(3)
             if start < 0, end < 0, start > end { return reply.integer(0) }
             let isBits = arguments.count == 5 ? try areBits(4) : false
             bits = Keyspace.bits(start, end, of: string.count, areBits: isBits)
@@ -83,7 +84,7 @@ extension Keyspace {
         reply.integer(Keyspace.count(bits, of: string.bytes))
     }
 
-    private func areBits(_ index: Int) throws(CommandError) -> Bool {
+    private func areBits(_ index: Int) throws(RedisError) -> Bool {
         if arguments[index].isWord("bit") { return true }
         guard arguments[index].isWord("byte") else { throw .syntax }
         return false
@@ -113,7 +114,8 @@ extension Keyspace {
         _ bits: Range<Int>, of bytes: [UInt8], _ visit: (Int, UInt8, _ mask: UInt8) -> Bool
     ) {
         guard !bits.isEmpty else { return }
-        let (first, last) = (bits.lowerBound >> 3, (bits.upperBound - 1) >> 3)
+        let first = bits.lowerBound >> 3
+        let last = (bits.upperBound - 1) >> 3
         for index in first...last {
             var mask: UInt8 = 0xFF
             if index == first { mask &= 0xFF >> UInt8(bits.lowerBound & 7) }
@@ -122,9 +124,9 @@ extension Keyspace {
         }
     }
 
-    mutating func findBit() throws(CommandError) {
+    mutating func findBit() throws(RedisError) {
         let bit = try integer(2)
-        guard bit == 0 || bit == 1 else { throw CommandError("The bit argument must be 1 or 0.") }
+        guard bit == 0 || bit == 1 else { throw RedisError("The bit argument must be 1 or 0.") }
         guard let string = try stringToRead(arguments[1]) else { return reply.integer(bit == 0 ? 0 : -1) }
         guard arguments.count <= 6 else { throw .syntax }
         var bits = 0..<string.count * 8
@@ -149,7 +151,7 @@ extension Keyspace {
 
     // MARK: BITOP
 
-    mutating func combineBits() throws(CommandError) {
+    mutating func combineBits() throws(RedisError) {
         enum Combination { case and, or, xor, not }
         let word = arguments[1]
         let combination: Combination
@@ -165,11 +167,11 @@ extension Keyspace {
             throw .syntax
         }
         if combination == .not, arguments.count != 4 {
-            throw CommandError("BITOP NOT must be called with a single source key.")
+            throw RedisError("BITOP NOT must be called with a single source key.")
         }
         var sources: [[UInt8]] = []
-        for place in 3..<arguments.count {
-            sources.append(try stringToRead(arguments[place])?.bytes ?? [])
+        for index in 3..<arguments.count {
+            sources.append(try stringToRead(arguments[index])?.bytes ?? [])
         }
         let length = sources.reduce(0) { max($0, $1.count) }
         var result = sources[0] + [UInt8](repeating: 0, count: length - sources[0].count)

@@ -1,7 +1,7 @@
 // DUMP and RESTORE (cluster.c).
 
 extension Keyspace {
-    mutating func dump() throws(CommandError) {
+    mutating func dump() throws(RedisError) {
         guard let value = valueToRead(arguments[1]) else { return reply.null() }
         reply.bulk(DumpPayload.encode(value))
     }
@@ -13,22 +13,23 @@ extension Keyspace {
         var idle: Int64?
     }
 
-    mutating func restore() throws(CommandError) {
-        let (key, payload) = (arguments[1], arguments[3])
+    mutating func restore() throws(RedisError) {
+        let key = arguments[1]
+        let payload = arguments[3]
         let options = try restoreOptions()
         if !options.replaces, find(key) != nil {
-            throw CommandError(coded: "BUSYKEY Target key name already exists.")
+            throw RedisError(coded: "BUSYKEY Target key name already exists.")
         }
         var expiry = try integer(2)
-        guard expiry >= 0 else { throw CommandError("Invalid TTL value, must be >= 0") }
+        guard expiry >= 0 else { throw RedisError("Invalid TTL value, must be >= 0") }
         guard DumpPayload.isIntact(payload) else {
-            throw CommandError("DUMP payload version or checksum are wrong")
+            throw RedisError("DUMP payload version or checksum are wrong")
         }
         let value: Value
         do throws(DumpPayload.BadData) {
             value = try DumpPayload.decode(payload, hash: hash, limits: settings)
         } catch {
-            throw CommandError("Bad data format")
+            throw RedisError("Bad data format")
         }
         if case .stream(let stream) = value, !stream.groups.isEmpty { try admitGroups() }
         let existed = delete(key)
@@ -45,32 +46,32 @@ extension Keyspace {
         reply.ok()
     }
 
-    private func restoreOptions() throws(CommandError) -> RestoreOptions {
+    private func restoreOptions() throws(RedisError) -> RestoreOptions {
         var options = RestoreOptions()
         var isFrequent = false
-        var place = 4
-        while place < arguments.count {
-            let word = arguments[place]
-            let hasNext = place + 1 < arguments.count
+        var position = 4
+        while position < arguments.count {
+            let word = arguments[position]
+            let hasNext = position + 1 < arguments.count
             if word.isWord("replace") {
                 options.replaces = true
             } else if word.isWord("absttl") {
                 options.isAbsolute = true
             } else if word.isWord("idletime"), hasNext, !isFrequent {
-                place += 1
-                let idle = try integer(place)
-                guard idle >= 0 else { throw CommandError("Invalid IDLETIME value, must be >= 0") }
+                position += 1
+                let idle = try integer(position)
+                guard idle >= 0 else { throw RedisError("Invalid IDLETIME value, must be >= 0") }
                 options.idle = idle
             } else if word.isWord("freq"), hasNext, options.idle == nil {
-                place += 1
-                guard (0...255).contains(try integer(place)) else {
-                    throw CommandError("Invalid FREQ value, must be >= 0 and <= 255")
+                position += 1
+                guard (0...255).contains(try integer(position)) else {
+                    throw RedisError("Invalid FREQ value, must be >= 0 and <= 255")
                 }
                 isFrequent = true
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         return options
     }

@@ -2,7 +2,7 @@
 
 extension Keyspace {
     /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT.
-    mutating func expire(milliseconds: Bool, absolute: Bool) throws(CommandError) {
+    mutating func expire(milliseconds: Bool, absolute: Bool) throws(RedisError) {
         let conditions = try expiryConditions()
         var time = try integer(2)
         if !milliseconds {
@@ -43,10 +43,10 @@ extension Keyspace {
         }
     }
 
-    private func expiryConditions() throws(CommandError) -> Conditions {
+    private func expiryConditions() throws(RedisError) -> Conditions {
         var conditions = Conditions()
-        for place in 3..<max(arguments.count, 3) {
-            let word = arguments[place]
+        for index in 3..<max(arguments.count, 3) {
+            let word = arguments[index]
             if word.isWord("nx") {
                 conditions.nx = true
             } else if word.isWord("xx") {
@@ -56,14 +56,14 @@ extension Keyspace {
             } else if word.isWord("lt") {
                 conditions.lt = true
             } else {
-                throw CommandError("Unsupported option ", word)
+                throw RedisError("Unsupported option ", word)
             }
         }
         if conditions.nx, conditions.xx || conditions.gt || conditions.lt {
-            throw CommandError("NX and XX, GT or LT options at the same time are not compatible")
+            throw RedisError("NX and XX, GT or LT options at the same time are not compatible")
         }
         if conditions.gt, conditions.lt {
-            throw CommandError("GT and LT options at the same time are not compatible")
+            throw RedisError("GT and LT options at the same time are not compatible")
         }
         return conditions
     }

@@ -2,30 +2,32 @@
 
 extension Keyspace {
     /// A place among the arguments, longitude first.
-    func place(_ index: Int) throws(CommandError) -> Geohash.Place {
-        let (longitude, latitude) = (try double(index), try double(index + 1))
-        guard let place = Geohash.Place(longitude, latitude) else {
+    func place(_ index: Int) throws(RedisError) -> Geohash.Coordinates {
+        let longitude = try double(index)
+        let latitude = try double(index + 1)
+        guard let coordinates = Geohash.Coordinates(longitude, latitude) else {
             let texts = [longitude, latitude].map { DecimalText.fixed($0, fraction: 6) }
-            throw CommandError(
+            throw RedisError(
                 "invalid longitude,latitude pair ",
                 ByteString(texts[0] + [UInt8(ascii: ",")] + texts[1]))
         }
-        return place
+        return coordinates
     }
 
     /// Metres of a unit.
-    func unit(_ index: Int) throws(CommandError) -> Double {
+    func unit(_ index: Int) throws(RedisError) -> Double {
         let word = arguments[index]
         if word.isWord("m") { return 1 }
         if word.isWord("km") { return 1000 }
         if word.isWord("ft") { return 0.3048 }
         if word.isWord("mi") { return 1609.34 }
-        throw CommandError("unsupported unit provided. please use M, KM, FT, MI")
+        throw RedisError("unsupported unit provided. please use M, KM, FT, MI")
     }
 
-    mutating func addPlaces() throws(CommandError) {
+    mutating func addPlaces() throws(RedisError) {
         var first = 2
-        var (onlyNew, onlyExisting) = (false, false)
+        var onlyNew = false
+        var onlyExisting = false
         while first < arguments.count {
             if arguments[first].isWord("nx") {
                 onlyNew = true
@@ -47,13 +49,13 @@ extension Keyspace {
         try addScores()
     }
 
-    func sortedToSearch(_ index: Int?) throws(CommandError) -> SortedObject? {
+    func sortedToSearch(_ index: Int?) throws(RedisError) -> SortedObject? {
         guard let index else { return nil }
         guard case .sorted(let sorted) = value(at: index) else { throw .wrongType }
         return sorted
     }
 
-    mutating func placesOfMembers() throws(CommandError) {
+    mutating func placesOfMembers() throws(RedisError) {
         let sorted = try sortedToSearch(findToRead(arguments[1]))
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {
@@ -61,27 +63,27 @@ extension Keyspace {
                 reply.nullArray()
                 continue
             }
-            write(Geohash(score: score).place)
+            write(Geohash(score: score).coordinates)
         }
     }
 
-    mutating func write(_ place: Geohash.Place) {
+    mutating func write(_ coordinates: Geohash.Coordinates) {
         reply.array(2)
-        reply.humanDouble(place.longitude)
-        reply.humanDouble(place.latitude)
+        reply.humanDouble(coordinates.longitude)
+        reply.humanDouble(coordinates.latitude)
     }
 
-    mutating func distanceOfMembers() throws(CommandError) {
+    mutating func distanceOfMembers() throws(RedisError) {
         guard arguments.count <= 5 else { throw .syntax }
         let unit = arguments.count == 5 ? try unit(4) : 1
         guard let sorted = try sortedToSearch(findToRead(arguments[1])),
             let one = sorted.score(of: arguments[2]), let two = sorted.score(of: arguments[3])
         else { return reply.null() }
-        let distance = Geohash(score: one).place.distance(to: Geohash(score: two).place)
+        let distance = Geohash(score: one).coordinates.distance(to: Geohash(score: two).coordinates)
         reply.bulk(ByteString(DecimalText.fixed(distance / unit, fraction: 4)))
     }
 
-    mutating func hashesOfMembers() throws(CommandError) {
+    mutating func hashesOfMembers() throws(RedisError) {
         let sorted = try sortedToSearch(findToRead(arguments[1]))
         reply.array(arguments.count - 2)
         for index in 2..<arguments.count {

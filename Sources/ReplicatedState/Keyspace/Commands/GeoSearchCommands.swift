@@ -14,7 +14,7 @@ extension Keyspace {
     }
 
     private struct GeoQuery {
-        var center: Geohash.Place?
+        var center: Geohash.Coordinates?
         var shape: GeoShape?
         /// Metres of the unit of distances.
         var unit = 1.0
@@ -33,12 +33,12 @@ extension Keyspace {
     private struct GeoResult {
         var member: ByteString
         var score: Double
-        var place: Geohash.Place
+        var coordinates: Geohash.Coordinates
         /// In metres.
         var distance: Double
     }
 
-    mutating func searchPlaces(_ form: GeoForm) throws(CommandError) {
+    mutating func searchPlaces(_ form: GeoForm) throws(RedisError) {
         let source = form.contains(.stores) ? 2 : 1
         let sorted = try sortedToSearch(findToRead(arguments[source]))
         var query = try geoCenter(form, sorted)
@@ -64,7 +64,7 @@ extension Keyspace {
     }
 
     /// What stands before the options.
-    private func geoCenter(_ form: GeoForm, _ sorted: SortedObject?) throws(CommandError) -> GeoQuery {
+    private func geoCenter(_ form: GeoForm, _ sorted: SortedObject?) throws(RedisError) -> GeoQuery {
         var query = GeoQuery()
         if form.contains(.byPlace) {
             query.center = try place(2)
@@ -76,24 +76,26 @@ extension Keyspace {
         return query
     }
 
-    private func place(of member: ByteString, in sorted: SortedObject) throws(CommandError) -> Geohash.Place {
+    private func place(of member: ByteString, in sorted: SortedObject) throws(RedisError)
+        -> Geohash.Coordinates
+    {
         guard let score = sorted.score(of: member) else {
-            throw CommandError("could not decode requested zset member")
+            throw RedisError("could not decode requested zset member")
         }
-        return Geohash(score: score).place
+        return Geohash(score: score).coordinates
     }
 
-    private func readRadius(_ index: Int, _ query: inout GeoQuery) throws(CommandError) {
-        let radius = try double(index, or: CommandError("need numeric radius"))
-        guard radius >= 0 else { throw CommandError("radius cannot be negative") }
+    private func readRadius(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
+        let radius = try double(index, or: RedisError("need numeric radius"))
+        guard radius >= 0 else { throw RedisError("radius cannot be negative") }
         query.unit = try unit(index + 1)
         query.shape = .circle(radius: radius * query.unit)
     }
 
-    private func readBox(_ index: Int, _ query: inout GeoQuery) throws(CommandError) {
-        let width = try double(index, or: CommandError("need numeric width"))
-        let height = try double(index + 1, or: CommandError("need numeric height"))
-        guard width >= 0, height >= 0 else { throw CommandError("height or width cannot be negative") }
+    private func readBox(_ index: Int, _ query: inout GeoQuery) throws(RedisError) {
+        let width = try double(index, or: RedisError("need numeric width"))
+        let height = try double(index + 1, or: RedisError("need numeric height"))
+        guard width >= 0, height >= 0 else { throw RedisError("height or width cannot be negative") }
         query.unit = try unit(index + 2)
         query.shape = .box(width: width * query.unit, height: height * query.unit)
     }
@@ -102,15 +104,15 @@ extension Keyspace {
 
     private func readOptions(
         _ form: GeoForm, _ sorted: SortedObject?, _ query: inout GeoQuery
-    ) throws(CommandError) {
-        var place = form.contains(.search) ? 2 : form.contains(.byPlace) ? 6 : 5
+    ) throws(RedisError) {
+        var position = form.contains(.search) ? 2 : form.contains(.byPlace) ? 6 : 5
         if form.contains(.stores) {
-            place = 3
+            position = 3
             query.target = arguments[1]
         }
-        while place < arguments.count {
-            let word = arguments[place]
-            let left = arguments.count - place - 1
+        while position < arguments.count {
+            let word = arguments[position]
+            let left = arguments.count - position - 1
             if word.isWord("withdist") {
                 query.tellsDistance = true
             } else if word.isWord("withhash") {
@@ -122,30 +124,31 @@ extension Keyspace {
             } else if word.isWord("asc") || word.isWord("desc") {
                 query.isDescending = word.isWord("desc")
             } else if word.isWord("count"), left >= 1 {
-                place += 1
-                let count = try integer(place)
-                guard count > 0 else { throw CommandError("COUNT must be > 0") }
+                position += 1
+                let count = try integer(position)
+                guard count > 0 else { throw RedisError("COUNT must be > 0") }
                 query.count = Int(count)
             } else if form.contains(.search) {
-                place += try readSearchOption(form, place, left, sorted, &query)
+                position += try readSearchOption(form, position, left, sorted, &query)
             } else if !form.contains(.readOnly), word.isWord("store") || word.isWord("storedist"), left >= 1 {
-                place += 1
-                (query.target, query.storesDistance) = (arguments[place], word.isWord("storedist"))
+                position += 1
+                (query.target, query.storesDistance) = (arguments[position], word.isWord("storedist"))
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
     }
 
     /// - Returns: How many words it takes beside its first.
     private func readSearchOption(
         _ form: GeoForm, _ index: Int, _ left: Int, _ sorted: SortedObject?, _ query: inout GeoQuery
-    ) throws(CommandError) -> Int {
+    ) throws(RedisError) -> Int {
         let word = arguments[index]
         if word.isWord("frommember"), left >= 1, !query.hasCenter || query.isByMember {
             if let sorted { query.center = try place(of: arguments[index + 1], in: sorted) }
-            (query.hasCenter, query.isByMember) = (true, true)
+            query.hasCenter = true
+            query.isByMember = true
             return 1
         }
         if word.isWord("fromlonlat"), left >= 2, !query.isByMember {
@@ -155,7 +158,8 @@ extension Keyspace {
         }
         if word.isWord("byradius"), left >= 2, !query.hasShape || query.isByRadius {
             try readRadius(index + 1, &query)
-            (query.hasShape, query.isByRadius) = (true, true)
+            query.hasShape = true
+            query.isByRadius = true
             return 2
         }
         if word.isWord("bybox"), left >= 3, !query.isByRadius {
@@ -168,35 +172,38 @@ extension Keyspace {
         return 0
     }
 
-    private func check(_ form: GeoForm, _ query: GeoQuery) throws(CommandError) {
+    private func check(_ form: GeoForm, _ query: GeoQuery) throws(RedisError) {
         if query.target != nil, query.options > 0 {
             let name = form.contains(.stores) ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS"
-            throw CommandError("\(name) is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
+            throw RedisError("\(name) is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
         }
         if form.contains(.search), !query.hasCenter {
-            throw CommandError("exactly one of FROMMEMBER or FROMLONLAT can be specified for ", arguments[0])
+            throw RedisError("exactly one of FROMMEMBER or FROMLONLAT can be specified for ", arguments[0])
         }
         if form.contains(.search), !query.hasShape {
-            throw CommandError("exactly one of BYRADIUS and BYBOX can be specified for ", arguments[0])
+            throw RedisError("exactly one of BYRADIUS and BYBOX can be specified for ", arguments[0])
         }
-        if query.isAny, query.count == nil { throw CommandError("the ANY argument requires COUNT argument") }
+        if query.isAny, query.count == nil { throw RedisError("the ANY argument requires COUNT argument") }
     }
 
     // MARK: Results
 
     private func search(
-        _ sorted: SortedObject, _ center: Geohash.Place, _ shape: GeoShape, atMost count: Int?
+        _ sorted: SortedObject, _ center: Geohash.Coordinates, _ shape: GeoShape, atMost count: Int?
     ) -> [GeoResult] {
         var found: [GeoResult] = []
         for range in center.ranges(of: shape) {
-            let (low, high) = (Double(range.lowerBound), Double(range.upperBound))
+            let low = Double(range.lowerBound)
+            let high = Double(range.upperBound)
             let first = sorted.tree.countBefore { score, _ in score < low }
             let end = sorted.tree.countBefore { score, _ in score < high }
             sorted.tree.forEach(in: first..<end) { score, member in
-                let place = Geohash(score: score).place
-                guard found.count < count ?? .max, let distance = center.distance(to: place, within: shape)
+                let coordinates = Geohash(score: score).coordinates
+                guard found.count < count ?? .max,
+                    let distance = center.distance(to: coordinates, within: shape)
                 else { return }
-                found.append(GeoResult(member: member, score: score, place: place, distance: distance))
+                found.append(
+                    GeoResult(member: member, score: score, coordinates: coordinates, distance: distance))
             }
         }
         return found
@@ -211,7 +218,7 @@ extension Keyspace {
         if query.tellsHash {
             reply.integer(Int(clamping: Int64(exactly: one.score.rounded(.towardZero)) ?? 0))
         }
-        if query.tellsPlace { write(one.place) }
+        if query.tellsPlace { write(one.coordinates) }
     }
 
     private mutating func store(

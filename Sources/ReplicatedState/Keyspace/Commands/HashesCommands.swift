@@ -6,7 +6,7 @@ extension Keyspace {
     // MARK: Finding
 
     /// The hash of a key, for a command that reads it.
-    private mutating func hashToRead(_ key: ByteString) throws(CommandError) -> HashObject? {
+    private mutating func hashToRead(_ key: ByteString) throws(RedisError) -> HashObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .hash(let object) = value(at: index) else { throw .wrongType }
         return object
@@ -14,7 +14,7 @@ extension Keyspace {
 
     private mutating func hashToChange(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: HashObject)? {
+    ) throws(RedisError) -> (index: Int, object: HashObject)? {
         guard let index = find(key) else { return nil }
         guard case .hash(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
@@ -22,7 +22,7 @@ extension Keyspace {
 
     private mutating func hashToFill(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: HashObject) {
+    ) throws(RedisError) -> (index: Int, object: HashObject) {
         if let found = try hashToChange(key) { return found }
         let object = HashObject(hash: hash)
         return (add(key, .hash(object)), object)
@@ -30,13 +30,14 @@ extension Keyspace {
 
     // MARK: Writing
 
-    mutating func setFields(repliesOK: Bool) throws(CommandError) {
+    mutating func setFields(repliesOK: Bool) throws(RedisError) {
         guard arguments.count % 2 == 0 else { throw .arity(commandName) }
         let key = arguments[1]
         let (index, object) = try hashToFill(key)
         var new = 0
-        for place in stride(from: 2, to: arguments.count, by: 2) {
-            let (field, value) = (arguments[place], arguments[place + 1])
+        for index in stride(from: 2, to: arguments.count, by: 2) {
+            let field = arguments[index]
+            let value = arguments[index + 1]
             if object.set(field, value, limits: settings) { new += 1 }
             record(.setField(stored(key), field: field, value))
         }
@@ -45,8 +46,10 @@ extension Keyspace {
         if repliesOK { reply.ok() } else { reply.integer(new) }
     }
 
-    mutating func setNewField() throws(CommandError) {
-        let (key, field, value) = (arguments[1], arguments[2], arguments[3])
+    mutating func setNewField() throws(RedisError) {
+        let key = arguments[1]
+        let field = arguments[2]
+        let value = arguments[3]
         let (index, object) = try hashToFill(key)
         guard object.table.index(of: field) == nil else { return reply.integer(0) }
         object.set(field, value, limits: settings)
@@ -56,12 +59,12 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func deleteFields() throws(CommandError) {
+    mutating func deleteFields() throws(RedisError) {
         let key = arguments[1]
         guard let (index, object) = try hashToChange(key) else { return reply.integer(0) }
         var count = 0
-        for place in 2..<arguments.count where object.remove(arguments[place]) {
-            record(.removeField(stored(key), field: arguments[place]))
+        for index in 2..<arguments.count where object.remove(arguments[index]) {
+            record(.removeField(stored(key), field: arguments[index]))
             count += 1
         }
         if count > 0 {
@@ -71,13 +74,14 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    mutating func increaseField() throws(CommandError) {
+    mutating func increaseField() throws(RedisError) {
         let amount = try integer(3)
-        let (key, field) = (arguments[1], arguments[2])
+        let key = arguments[1]
+        let field = arguments[2]
         let found = try hashToChange(key)
         var old: Int64 = 0
         if let text = found?.object.table[field] {
-            guard let number = text.integer else { throw CommandError("hash value is not an integer") }
+            guard let number = text.integer else { throw RedisError("hash value is not an integer") }
             old = number
         }
         let (sum, over) = old.addingReportingOverflow(amount)
@@ -90,14 +94,15 @@ extension Keyspace {
         reply.integer(sum)
     }
 
-    mutating func increaseFieldByFloat() throws(CommandError) {
+    mutating func increaseFieldByFloat() throws(RedisError) {
         guard let amount = ExtendedDouble(arguments[3]) else { throw .notFloat }
-        guard amount.isFinite else { throw CommandError("value is NaN or Infinity") }
-        let (key, field) = (arguments[1], arguments[2])
+        guard amount.isFinite else { throw RedisError("value is NaN or Infinity") }
+        let key = arguments[1]
+        let field = arguments[2]
         let found = try hashToChange(key)
         var old = ExtendedDouble.zero
         if let text = found?.object.table[field] {
-            guard let number = ExtendedDouble(text) else { throw CommandError("hash value is not a float") }
+            guard let number = ExtendedDouble(text) else { throw RedisError("hash value is not a float") }
             old = number
         }
         let sum = old + amount
@@ -112,20 +117,20 @@ extension Keyspace {
 
     // MARK: Reading
 
-    mutating func getField() throws(CommandError) {
+    mutating func getField() throws(RedisError) {
         guard let value = try hashToRead(arguments[1])?.table[arguments[2]] else { return reply.null() }
         reply.bulk(value)
     }
 
-    mutating func getFields() throws(CommandError) {
+    mutating func getFields() throws(RedisError) {
         let object = try hashToRead(arguments[1])
         reply.array(arguments.count - 2)
-        for place in 2..<arguments.count {
-            if let value = object?.table[arguments[place]] { reply.bulk(value) } else { reply.null() }
+        for index in 2..<arguments.count {
+            if let value = object?.table[arguments[index]] { reply.bulk(value) } else { reply.null() }
         }
     }
 
-    mutating func allFields(names: Bool, values: Bool) throws(CommandError) {
+    mutating func allFields(names: Bool, values: Bool) throws(RedisError) {
         guard let table = try hashToRead(arguments[1])?.table else {
             return names && values ? reply.map(0) : reply.emptyArray()
         }
@@ -136,20 +141,20 @@ extension Keyspace {
         }
     }
 
-    mutating func countFields() throws(CommandError) {
+    mutating func countFields() throws(RedisError) {
         reply.integer(try hashToRead(arguments[1])?.table.count ?? 0)
     }
 
-    mutating func hasField() throws(CommandError) {
+    mutating func hasField() throws(RedisError) {
         let has = try hashToRead(arguments[1])?.table.index(of: arguments[2]) != nil
         reply.integer(has ? 1 : 0)
     }
 
-    mutating func fieldLength() throws(CommandError) {
+    mutating func fieldLength() throws(RedisError) {
         reply.integer(try hashToRead(arguments[1])?.table[arguments[2]]?.count ?? 0)
     }
 
-    mutating func anyFields() throws(CommandError) {
+    mutating func anyFields() throws(RedisError) {
         guard arguments.count > 2 else {
             guard let table = try hashToRead(arguments[1])?.table else { return reply.null() }
             return reply.bulk(table[dice.below(table.count)].key)
@@ -172,21 +177,21 @@ extension Keyspace {
     // MARK: Drawing
 
     /// The count of HRANDFIELD and ZRANDMEMBER, and whether their option is given.
-    func sampleCount(option: StaticString) throws(CommandError) -> (Int, Bool) {
+    func sampleCount(option: StaticString) throws(RedisError) -> (Int, Bool) {
         let count = try integer(2, in: -Int64.max...Int64.max)
         guard arguments.count <= 4, arguments.count < 4 || arguments[3].isWord(option) else {
             throw .syntax
         }
         if arguments.count == 4, count < -(Int64.max / 2) || count > Int64.max / 2 {
-            throw CommandError("value is out of range")
+            throw RedisError("value is out of range")
         }
         return (Int(try sampleBound(count)), arguments.count == 4)
     }
 
     /// A reply of so many elements has to be bounded by something.
-    func sampleBound(_ count: Int64) throws(CommandError) -> Int64 {
+    func sampleBound(_ count: Int64) throws(RedisError) -> Int64 {
         guard count >= -Int64(Limits.stateSampleMaximum) else {
-            throw CommandError("value is out of range")
+            throw RedisError("value is out of range")
         }
         return count
     }
@@ -209,7 +214,7 @@ extension Keyspace {
             return chosen
         }
         var all = Array(0..<total)
-        for place in 0..<count { all.swapAt(place, place + dice.below(total - place)) }
+        for index in 0..<count { all.swapAt(index, index + dice.below(total - index)) }
         return Array(all[..<count])
     }
 }

@@ -2,20 +2,20 @@
 // same time the later stays.
 
 extension Keyspace {
-    private static let corrupted = CommandError(coded: "INVALIDOBJ Corrupted HLL object detected")
+    private static let corrupted = RedisError(coded: "INVALIDOBJ Corrupted HLL object detected")
 
     /// nil: there is no key.
-    private func hyperLogLog(_ index: Int?) throws(CommandError) -> HyperLogLog? {
+    private func hyperLogLog(_ index: Int?) throws(RedisError) -> HyperLogLog? {
         guard let index else { return nil }
         guard let string = value(at: index).string else { throw .wrongType }
         guard let found = HyperLogLog(string) else {
-            throw CommandError(coded: "WRONGTYPE Key is not a valid HyperLogLog string value.")
+            throw RedisError(coded: "WRONGTYPE Key is not a valid HyperLogLog string value.")
         }
         return found
     }
 
     /// As above, for a command that may write: the string becomes one that is changed in place.
-    private mutating func hyperLogLogToChange(_ index: Int?) throws(CommandError) -> HyperLogLog? {
+    private mutating func hyperLogLogToChange(_ index: Int?) throws(RedisError) -> HyperLogLog? {
         guard let index, let found = try hyperLogLog(index) else { return nil }
         if case .text(let string) = value(at: index) {
             databases[selected].items[index].value.value = .raw(string)
@@ -24,12 +24,13 @@ extension Keyspace {
     }
 
     /// The values of all registers of all these keys.
-    private mutating func union(_ places: Range<Int>) throws(CommandError) -> (values: [UInt8], isDense: Bool)
-    {
+    private mutating func union(_ positions: Range<Int>) throws(RedisError) -> (
+        values: [UInt8], isDense: Bool
+    ) {
         var values = [UInt8](repeating: 0, count: HyperLogLog.registers)
         var isDense = false
-        for place in places {
-            guard let one = try hyperLogLog(findToRead(arguments[place])) else { continue }
+        for position in positions {
+            guard let one = try hyperLogLog(findToRead(arguments[position])) else { continue }
             isDense = isDense || one.isDense
             do throws(HyperLogLog.Corrupted) { try one.merge(into: &values) } catch {
                 throw Keyspace.corrupted
@@ -38,14 +39,14 @@ extension Keyspace {
         return (values, isDense)
     }
 
-    mutating func addToHyperLogLog() throws(CommandError) {
+    mutating func addToHyperLogLog() throws(RedisError) {
         let key = arguments[1]
         let existing = find(key)
         var (sum, isChanged) = (try hyperLogLogToChange(existing) ?? HyperLogLog(), existing == nil)
         var isCorrupted = false
-        for place in 2..<arguments.count where !isCorrupted {
+        for index in 2..<arguments.count where !isCorrupted {
             do throws(HyperLogLog.Corrupted) {
-                let isNew = try sum.add(arguments[place], sparseMaximum: settings.hyperLogLogSparseBytes)
+                let isNew = try sum.add(arguments[index], sparseMaximum: settings.hyperLogLogSparseBytes)
                 isChanged = isChanged || isNew
             } catch {
                 isCorrupted = true
@@ -69,7 +70,7 @@ extension Keyspace {
     }
 
     /// A read: unlike Redis it doesn't remember the count in the string, since to replicas that were a write.
-    mutating func countHyperLogLog() throws(CommandError) {
+    mutating func countHyperLogLog() throws(RedisError) {
         if arguments.count == 2 {
             guard let one = try hyperLogLogToChange(findToRead(arguments[1])) else {
                 return reply.integer(0)
@@ -85,7 +86,7 @@ extension Keyspace {
         reply.integer(Int(clamping: HyperLogLog.estimate(values)))
     }
 
-    mutating func mergeHyperLogLogs() throws(CommandError) {
+    mutating func mergeHyperLogLogs() throws(RedisError) {
         let (values, isDense) = try union(1..<arguments.count)
         let key = arguments[1]
         let existing = find(key)
@@ -104,11 +105,12 @@ extension Keyspace {
         reply.ok()
     }
 
-    mutating func debugHyperLogLog() throws(CommandError) {
-        let (word, key) = (arguments[1], arguments[2])
+    mutating func debugHyperLogLog() throws(RedisError) {
+        let word = arguments[1]
+        let key = arguments[2]
         let index = find(key)
         guard var sum = try hyperLogLogToChange(index) else {
-            throw CommandError("The specified key does not exist")
+            throw RedisError("The specified key does not exist")
         }
         let wasDense = sum.isDense
         do throws(HyperLogLog.Corrupted) {

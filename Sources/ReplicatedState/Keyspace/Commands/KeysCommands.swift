@@ -5,18 +5,18 @@ import Primitives
 extension Keyspace {
     mutating func deleteKeys() {
         var count = 0
-        for place in 1..<arguments.count where delete(arguments[place]) {
+        for index in 1..<arguments.count where delete(arguments[index]) {
             count += 1
-            notify(.generic, "del", arguments[place])
+            notify(.generic, "del", arguments[index])
         }
         reply.integer(count)
     }
 
     mutating func countExisting() {
         var count = 0
-        for place in 1..<arguments.count {
-            guard find(arguments[place]) != nil else {
-                notify(.missed, "keymiss", arguments[place])
+        for index in 1..<arguments.count {
+            guard find(arguments[index]) != nil else {
+                notify(.missed, "keymiss", arguments[index])
                 continue
             }
             count += 1
@@ -27,7 +27,7 @@ extension Keyspace {
 
     mutating func touchKeys() {
         var count = 0
-        for place in 1..<arguments.count where findToRead(arguments[place]) != nil { count += 1 }
+        for index in 1..<arguments.count where findToRead(arguments[index]) != nil { count += 1 }
         reply.integer(count)
     }
 
@@ -61,16 +61,17 @@ extension Keyspace {
         reply.null()
     }
 
-    mutating func rename(onlyNew: Bool) throws(CommandError) {
-        let (source, target) = (arguments[1], arguments[2])
+    mutating func rename(onlyNew: Bool) throws(RedisError) {
+        let source = arguments[1]
+        let target = arguments[2]
         guard find(source) != nil else { throw .noKey }
         if source == target { return onlyNew ? reply.integer(0) : reply.ok() }
         if find(target) != nil {
             if onlyNew { return reply.integer(0) }
             delete(target)
         }
-        guard let place = find(source) else { throw .noKey }
-        move(source, at: place, to: target, in: selected)
+        guard let position = find(source) else { throw .noKey }
+        move(source, at: position, to: target, in: selected)
         notify(.generic, "rename_from", source)
         notify(.generic, "rename_to", target)
         if onlyNew { reply.integer(1) } else { reply.ok() }
@@ -78,7 +79,9 @@ extension Keyspace {
 
     /// Gives a key's value and expiry to one that isn't there.
     private mutating func move(_ source: ByteString, at index: Int, to target: ByteString, in database: Int) {
-        let (home, expiry, name) = (selected, item(at: index).expiry, stored(source))
+        let home = selected
+        let expiry = item(at: index).expiry
+        let name = stored(source)
         // A large value is recorded as a copy of its source, which is deleted afterwards.
         let isCopied = recordsAsOne(value(at: index).pieces)
         let value = remove(source, at: index, as: isCopied ? nil : .delete(name))
@@ -131,25 +134,28 @@ extension Keyspace {
         }
     }
 
-    mutating func copy() throws(CommandError) {
-        let (source, target) = (arguments[1], arguments[2])
+    mutating func copy() throws(RedisError) {
+        let source = arguments[1]
+        let target = arguments[2]
         let home = selected
-        var (replaces, database) = (false, home)
-        var place = 3
-        while place < arguments.count {
-            if arguments[place].isWord("replace") {
+        var replaces = false
+        var database = home
+        var position = 3
+        while position < arguments.count {
+            if arguments[position].isWord("replace") {
                 replaces = true
-            } else if arguments[place].isWord("db"), place + 1 < arguments.count {
-                database = try self.database(place + 1)
-                place += 1
+            } else if arguments[position].isWord("db"), position + 1 < arguments.count {
+                database = try self.database(position + 1)
+                position += 1
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         if database == home, source == target { throw .sameObject }
         guard let index = findToRead(source) else { return reply.integer(0) }
-        let (value, expiry) = (value(at: index), item(at: index).expiry)
+        let value = value(at: index)
+        let expiry = item(at: index).expiry
         selected = database
         defer { selected = home }
         if find(target) != nil {
@@ -161,7 +167,7 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func move() throws(CommandError) {
+    mutating func move() throws(RedisError) {
         let key = arguments[1]
         let home = selected
         let database = try self.database(2)
@@ -179,7 +185,7 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func object() throws(CommandError) {
+    mutating func object() throws(RedisError) {
         guard let index = find(arguments[2]) else { return reply.null() }
         if arguments[1].isWord("encoding") {
             reply.bulk(value(at: index).encoding)
@@ -188,7 +194,7 @@ extension Keyspace {
         } else if arguments[1].isWord("idletime") {
             reply.integer(max(now / 1000 - item(at: index).touched, 0))
         } else {
-            throw CommandError(
+            throw RedisError(
                 "An LFU maxmemory policy is not selected, access frequency not tracked. Please note that "
                     + "when switching between policies at runtime LRU and LFU data will take some time to "
                     + "adjust.")
@@ -196,7 +202,7 @@ extension Keyspace {
     }
 
     /// MEMORY USAGE: what the key adds to the keyspace's footprint.
-    mutating func memoryUsage() throws(CommandError) {
+    mutating func memoryUsage() throws(RedisError) {
         if arguments.count > 3 {
             guard arguments.count == 5, arguments[3].isWord("samples") else { throw .syntax }
             guard try integer(4) >= 0 else { throw .syntax }
@@ -209,7 +215,7 @@ extension Keyspace {
 
     mutating func databaseSize() { reply.integer(databases[selected].items.count) }
 
-    mutating func flush(all: Bool) throws(CommandError) {
+    mutating func flush(all: Bool) throws(RedisError) {
         guard arguments.count == 1 || arguments.count == 2 && Keyspace.isFlushMode(arguments[1]) else {
             throw .syntax
         }
@@ -247,12 +253,12 @@ extension Keyspace {
         word.isWord("sync") || word.isWord("async")
     }
 
-    mutating func swapDatabases() throws(CommandError) {
+    mutating func swapDatabases() throws(RedisError) {
         guard let first = arguments[1].integer, Int32(exactly: first) != nil else {
-            throw CommandError("invalid first DB index")
+            throw RedisError("invalid first DB index")
         }
         guard let second = arguments[2].integer, Int32(exactly: second) != nil else {
-            throw CommandError("invalid second DB index")
+            throw RedisError("invalid second DB index")
         }
         guard first >= 0, second >= 0, first < Limits.stateDatabases, second < Limits.stateDatabases else {
             throw .badDatabase
@@ -263,9 +269,11 @@ extension Keyspace {
 
     private mutating func exchange(_ a: Int, _ b: Int) {
         let home = selected
-        let (items, expiries) = (databases[a].items, databases[a].expiries)
+        let items = databases[a].items
+        let expiries = databases[a].expiries
         (databases[a].items, databases[a].expiries) = (databases[b].items, databases[b].expiries)
-        (databases[b].items, databases[b].expiries) = (items, expiries)
+        databases[b].items = items
+        databases[b].expiries = expiries
         (databases[a].footprint, databases[b].footprint) = (databases[b].footprint, databases[a].footprint)
         for (from, to) in [(a, b), (b, a)] {
             // Keys of `to` stood in `from`, and are recorded as if they had been moved.
@@ -281,7 +289,8 @@ extension Keyspace {
             selected = database
             let items = databases[database].items
             for index in 0..<items.count {
-                let (key, item) = (items[index].key, items[index].value)
+                let key = items[index].key
+                let item = items[index].value
                 record(.delete(stored(key)))
                 recordWhole(item.value, under: stored(key))
                 if item.expiry != Item.never {

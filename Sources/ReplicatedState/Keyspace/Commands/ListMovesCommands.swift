@@ -1,20 +1,21 @@
 // LMOVE, LMPOP and the commands that wait for an element (t_list.c, blocked.c).
 
 extension Keyspace {
-    func listEnd(_ place: Int) throws(CommandError) -> ListEnd {
-        if arguments[place].isWord("left") { return .left }
-        if arguments[place].isWord("right") { return .right }
+    func listEnd(_ index: Int) throws(RedisError) -> ListEnd {
+        if arguments[index].isWord("left") { return .left }
+        if arguments[index].isWord("right") { return .right }
         throw .syntax
     }
 
     // MARK: Moving
 
-    mutating func moveElement() throws(CommandError) {
-        let (from, to) = (try listEnd(3), try listEnd(4))
+    mutating func moveElement() throws(RedisError) {
+        let from = try listEnd(3)
+        let to = try listEnd(4)
         try moveElement(from: from, to: to)
     }
 
-    mutating func moveElement(from: ListEnd, to: ListEnd) throws(CommandError) {
+    mutating func moveElement(from: ListEnd, to: ListEnd) throws(RedisError) {
         guard try listToChange(arguments[1]) != nil else { return reply.null() }
         try move(arguments[1], from, to: arguments[2], to)
     }
@@ -22,7 +23,7 @@ extension Keyspace {
     /// The source is a list that is there.
     private mutating func move(
         _ source: ByteString, _ from: ListEnd, to destination: ByteString, _ to: ListEnd
-    ) throws(CommandError) {
+    ) throws(RedisError) {
         // First, since a destination whose time has come is removed by that look, and its place given away.
         _ = try listToChange(destination)
         guard let (index, object) = try listToChange(source) else { return reply.null() }
@@ -50,7 +51,7 @@ extension Keyspace {
         reply.bulk(element)
     }
 
-    mutating func waitToMove(from: ListEnd, to: ListEnd, timeout: Int64) throws(CommandError) {
+    mutating func waitToMove(from: ListEnd, to: ListEnd, timeout: Int64) throws(RedisError) {
         if try listToChange(arguments[1]) != nil { return try moveElement(from: from, to: to) }
         guard mayWait else { return reply.null() }
         wait = Wait(
@@ -58,18 +59,19 @@ extension Keyspace {
             timeout: timeout)
     }
 
-    mutating func waitToMove() throws(CommandError) {
-        let (from, to) = (try listEnd(3), try listEnd(4))
+    mutating func waitToMove() throws(RedisError) {
+        let from = try listEnd(3)
+        let to = try listEnd(4)
         try waitToMove(from: from, to: to, timeout: try timeout(5))
     }
 
-    mutating func waitToMoveRightLeft() throws(CommandError) {
+    mutating func waitToMoveRightLeft() throws(RedisError) {
         try waitToMove(from: .right, to: .left, timeout: try timeout(3))
     }
 
     // MARK: Popping from the first list that has something
 
-    mutating func waitToPop(_ end: ListEnd) throws(CommandError) {
+    mutating func waitToPop(_ end: ListEnd) throws(RedisError) {
         let timeout = try timeout(arguments.count - 1)
         let keys = Array(arguments[1..<arguments.count - 1])
         for key in keys {
@@ -83,7 +85,7 @@ extension Keyspace {
     }
 
     /// LMPOP, and BLMPOP where `first` is 2: the place of the number of keys.
-    mutating func popFromFirst(countAt first: Int) throws(CommandError) {
+    mutating func popFromFirst(countAt first: Int) throws(RedisError) {
         let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
         let end = try listEnd(first + number + 1)
@@ -101,7 +103,7 @@ extension Keyspace {
     }
 
     /// `COUNT n` at the end of LMPOP and ZMPOP; 1 without it.
-    func popCount(from start: Int) throws(CommandError) -> Int {
+    func popCount(from start: Int) throws(RedisError) -> Int {
         guard start < arguments.count else { return 1 }
         guard arguments[start].isWord("count"), start + 1 < arguments.count else { throw .syntax }
         let count = try count(start + 1, atLeast: 1, or: "count should be greater than 0")

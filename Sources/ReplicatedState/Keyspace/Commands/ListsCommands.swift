@@ -1,7 +1,7 @@
 // Lists (t_list.c), but for what waits.
 
 extension Keyspace {
-    private mutating func listToRead(_ key: ByteString) throws(CommandError) -> ListObject? {
+    private mutating func listToRead(_ key: ByteString) throws(RedisError) -> ListObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .list(let object) = value(at: index) else { throw .wrongType }
         return object
@@ -9,7 +9,7 @@ extension Keyspace {
 
     mutating func listToChange(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: ListObject)? {
+    ) throws(RedisError) -> (index: Int, object: ListObject)? {
         guard let index = find(key) else { return nil }
         guard case .list(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
@@ -17,7 +17,7 @@ extension Keyspace {
 
     // MARK: Pushing and popping
 
-    mutating func push(_ end: ListEnd, onlyExisting: Bool) throws(CommandError) {
+    mutating func push(_ end: ListEnd, onlyExisting: Bool) throws(RedisError) {
         let key = arguments[1]
         var found = try listToChange(key)
         if found == nil {
@@ -27,11 +27,11 @@ extension Keyspace {
         }
         guard let (index, object) = found else { return }
         let first = object.ring.count
-        for place in 2..<arguments.count {
+        for index in 2..<arguments.count {
             if end == .left {
-                object.ring.prepend(arguments[place])
+                object.ring.prepend(arguments[index])
             } else {
-                object.ring.append(arguments[place])
+                object.ring.append(arguments[index])
             }
         }
         if isRecording {
@@ -50,7 +50,7 @@ extension Keyspace {
     }
 
     /// Adds one element, making the list where there is none.
-    mutating func push(_ element: ByteString, to key: ByteString, _ end: ListEnd) throws(CommandError) {
+    mutating func push(_ element: ByteString, to key: ByteString, _ end: ListEnd) throws(RedisError) {
         var found = try listToChange(key)
         if found == nil {
             let object = ListObject()
@@ -100,7 +100,7 @@ extension Keyspace {
         settle(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
-    mutating func pop(_ end: ListEnd) throws(CommandError) {
+    mutating func pop(_ end: ListEnd) throws(RedisError) {
         guard arguments.count <= 3 else { throw .arity(commandName) }
         let count = arguments.count == 3 ? Int(try positive(2)) : nil
         guard let (index, object) = try listToChange(arguments[1]) else {
@@ -114,107 +114,109 @@ extension Keyspace {
 
     // MARK: Reading
 
-    mutating func listLength() throws(CommandError) {
+    mutating func listLength() throws(RedisError) {
         reply.integer(try listToRead(arguments[1])?.ring.count ?? 0)
     }
 
-    mutating func elementAt() throws(CommandError) {
+    mutating func elementAt() throws(RedisError) {
         guard let object = try listToRead(arguments[1]) else { return reply.null() }
-        var place = try integer(2)
-        if place < 0 { place = place &+ Int64(object.ring.count) }
-        guard place >= 0, place < object.ring.count else { return reply.null() }
-        reply.bulk(object.ring[Int(place)])
+        var position = try integer(2)
+        if position < 0 { position = position &+ Int64(object.ring.count) }
+        guard position >= 0, position < object.ring.count else { return reply.null() }
+        reply.bulk(object.ring[Int(position)])
     }
 
-    mutating func elementRange() throws(CommandError) {
-        let (start, end) = (try integer(2), try integer(3))
+    mutating func elementRange() throws(RedisError) {
+        let start = try integer(2)
+        let end = try integer(3)
         guard let object = try listToRead(arguments[1]),
             let range = Keyspace.range(start, end, count: object.ring.count)
         else { return reply.emptyArray() }
         reply.array(range.count)
-        for place in range { reply.bulk(object.ring[place]) }
+        for position in range { reply.bulk(object.ring[position]) }
     }
 
-    mutating func position() throws(CommandError) {
+    mutating func position() throws(RedisError) {
         let options = try positionOptions()
         guard let object = try listToRead(arguments[1]) else {
             return options.count == nil ? reply.null() : reply.emptyArray()
         }
-        let (ring, element) = (object.ring, arguments[2])
+        let ring = object.ring
+        let element = arguments[2]
         var found: [Int] = []
         // Of the least number Redis's negation is itself, which any match reaches.
         let rank = options.rank == .min ? 1 : options.rank.magnitude
         var matches: UInt64 = 0
         let length = options.longest == 0 ? ring.count : min(ring.count, Int(options.longest))
         for step in 0..<length {
-            let place = options.rank > 0 ? step : ring.count - 1 - step
-            guard ring[place] == element else { continue }
+            let position = options.rank > 0 ? step : ring.count - 1 - step
+            guard ring[position] == element else { continue }
             matches += 1
             guard matches >= rank else { continue }
-            found.append(place)
+            found.append(position)
             if options.count == nil || options.count! > 0 && found.count >= options.count! { break }
         }
         if options.count == nil {
             if let first = found.first { reply.integer(first) } else { reply.null() }
         } else {
             reply.array(found.count)
-            for place in found { reply.integer(place) }
+            for position in found { reply.integer(position) }
         }
     }
 
-    private func positionOptions() throws(CommandError) -> (rank: Int64, count: Int64?, longest: Int64) {
+    private func positionOptions() throws(RedisError) -> (rank: Int64, count: Int64?, longest: Int64) {
         var (rank, count, longest): (Int64, Int64?, Int64) = (1, nil, 0)
-        var place = 3
-        while place < arguments.count {
-            guard place + 1 < arguments.count else { throw .syntax }
-            if arguments[place].isWord("rank") {
-                rank = try integer(place + 1)
+        var position = 3
+        while position < arguments.count {
+            guard position + 1 < arguments.count else { throw .syntax }
+            if arguments[position].isWord("rank") {
+                rank = try integer(position + 1)
                 guard rank != 0 else {
-                    throw CommandError(
+                    throw RedisError(
                         "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or "
                             + "use negative to start from the end of the list")
                 }
-            } else if arguments[place].isWord("count") {
-                count = try rangedCount(place + 1, or: "COUNT can't be negative")
-            } else if arguments[place].isWord("maxlen") {
-                longest = try rangedCount(place + 1, or: "MAXLEN can't be negative")
+            } else if arguments[position].isWord("count") {
+                count = try rangedCount(position + 1, or: "COUNT can't be negative")
+            } else if arguments[position].isWord("maxlen") {
+                longest = try rangedCount(position + 1, or: "MAXLEN can't be negative")
             } else {
                 throw .syntax
             }
-            place += 2
+            position += 2
         }
         return (rank, count, longest)
     }
 
-    private func rangedCount(_ place: Int, or error: String) throws(CommandError) -> Int64 {
-        Int64(try count(place, atLeast: 0, or: error))
+    private func rangedCount(_ index: Int, or error: String) throws(RedisError) -> Int64 {
+        Int64(try count(index, atLeast: 0, or: error))
     }
 
     // MARK: Changing
 
-    mutating func setElement() throws(CommandError) {
+    mutating func setElement() throws(RedisError) {
         let key = arguments[1]
         guard let (index, object) = try listToChange(key) else { throw .noKey }
-        var place = try integer(2)
-        if place < 0 { place = place &+ Int64(object.ring.count) }
-        guard place >= 0, place < object.ring.count else { throw .outOfRange }
-        object.ring[Int(place)] = arguments[3]
-        record(.setElement(stored(key), index: Int(place), arguments[3]))
+        var position = try integer(2)
+        if position < 0 { position = position &+ Int64(object.ring.count) }
+        guard position >= 0, position < object.ring.count else { throw .outOfRange }
+        object.ring[Int(position)] = arguments[3]
+        record(.setElement(stored(key), index: Int(position), arguments[3]))
         changed(at: index)
         notify(.list, "lset", key)
         reply.ok()
     }
 
-    mutating func insertElement() throws(CommandError) {
+    mutating func insertElement() throws(RedisError) {
         let isAfter = arguments[2].isWord("after")
         guard isAfter || arguments[2].isWord("before") else { throw .syntax }
         let key = arguments[1]
         guard let (index, object) = try listToChange(key) else { return reply.integer(0) }
         let pivot = arguments[3]
-        guard let place = (0..<object.ring.count).first(where: { object.ring[$0] == pivot }) else {
+        guard let position = (0..<object.ring.count).first(where: { object.ring[$0] == pivot }) else {
             return reply.integer(-1)
         }
-        let target = isAfter ? place + 1 : place
+        let target = isAfter ? position + 1 : position
         object.ring.insert(arguments[4], at: target)
         record(.insertElements(stored(key), index: target, [arguments[4]]))
         changed(at: index)
@@ -222,9 +224,10 @@ extension Keyspace {
         reply.integer(object.ring.count)
     }
 
-    mutating func removeElements() throws(CommandError) {
+    mutating func removeElements() throws(RedisError) {
         let wanted = try integer(2)
-        let (key, element) = (arguments[1], arguments[3])
+        let key = arguments[1]
+        let element = arguments[3]
         guard let (index, object) = try listToChange(key) else { return reply.integer(0) }
         // To compare an element costs far less than to remove it, and a queue's LREM with a count stops early.
         if defers(
@@ -234,25 +237,25 @@ extension Keyspace {
             return
         }
         var left = wanted == 0 ? UInt64.max : wanted.magnitude
-        var places: [Int] = []
+        var positions: [Int] = []
         for step in 0..<object.ring.count where left > 0 {
-            let place = wanted < 0 ? object.ring.count - 1 - step : step
-            if object.ring[place] == element {
-                places.append(place)
+            let position = wanted < 0 ? object.ring.count - 1 - step : step
+            if object.ring[position] == element {
+                positions.append(position)
                 left -= 1
             }
         }
         // From the tail on, so that the places before stay what they are.
-        for step in places.indices {
-            let place = places[wanted < 0 ? step : places.count - 1 - step]
-            object.ring.remove(place..<place + 1)
-            record(.removeElements(stored(key), index: place, count: 1))
+        for step in positions.indices {
+            let position = positions[wanted < 0 ? step : positions.count - 1 - step]
+            object.ring.remove(position..<position + 1)
+            record(.removeElements(stored(key), index: position, count: 1))
         }
-        if !places.isEmpty {
+        if !positions.isEmpty {
             notify(.list, "lrem", key)
             settle(key, at: index, isEmpty: object.ring.isEmpty)
         }
-        reply.integer(places.count)
+        reply.integer(positions.count)
     }
 
     /// Without a mutation.
@@ -261,8 +264,9 @@ extension Keyspace {
         discard(pages, elements: range.count)
     }
 
-    mutating func trim() throws(CommandError) {
-        let (start, end) = (try integer(2), try integer(3))
+    mutating func trim() throws(RedisError) {
+        let start = try integer(2)
+        let end = try integer(3)
         let key = arguments[1]
         guard let (index, object) = try listToChange(key) else { return reply.ok() }
         let count = object.ring.count

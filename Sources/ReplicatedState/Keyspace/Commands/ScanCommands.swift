@@ -9,40 +9,40 @@ extension Keyspace {
         var kind: ByteString?
     }
 
-    private func cursor(_ index: Int) throws(CommandError) -> UInt64 {
+    private func cursor(_ index: Int) throws(RedisError) -> UInt64 {
         let text = arguments[index].text
         // C's strtoul takes a sign, and wraps below zero.
         let digits = text.first == "-" || text.first == "+" ? text.dropFirst() : text[...]
         if text.isEmpty { return 0 }
         guard digits.utf8.first.map({ $0 >= 48 && $0 <= 57 }) == true, let value = UInt64(digits) else {
-            throw CommandError("invalid cursor")
+            throw RedisError("invalid cursor")
         }
         return text.first == "-" ? 0 &- value : value
     }
 
-    private func scanOptions(from start: Int, ofKeys: Bool) throws(CommandError) -> ScanOptions {
+    private func scanOptions(from start: Int, ofKeys: Bool) throws(RedisError) -> ScanOptions {
         var options = ScanOptions()
-        var place = start
-        while place < arguments.count {
-            guard place + 1 < arguments.count else { throw .syntax }
-            if arguments[place].isWord("count") {
-                let count = try integer(place + 1)
+        var position = start
+        while position < arguments.count {
+            guard position + 1 < arguments.count else { throw .syntax }
+            if arguments[position].isWord("count") {
+                let count = try integer(position + 1)
                 guard count >= 1 else { throw .syntax }
                 options.count = Int(min(count, 1 << 40))
-            } else if arguments[place].isWord("match") {
-                let pattern = GlobPattern(arguments[place + 1])
+            } else if arguments[position].isWord("match") {
+                let pattern = GlobPattern(arguments[position + 1])
                 options.pattern = pattern.isEverything ? nil : pattern
-            } else if ofKeys, arguments[place].isWord("type") {
-                options.kind = arguments[place + 1].lowercased
+            } else if ofKeys, arguments[position].isWord("type") {
+                options.kind = arguments[position + 1].lowercased
             } else {
                 throw .syntax
             }
-            place += 2
+            position += 2
         }
         return options
     }
 
-    mutating func scan() throws(CommandError) {
+    mutating func scan() throws(RedisError) {
         var cursor = try cursor(1)
         let options = try scanOptions(from: 2, ofKeys: true)
         databases[selected].items.step(16)
@@ -74,7 +74,7 @@ extension Keyspace {
         reply.emptyArray()
     }
 
-    mutating func scanHash() throws(CommandError) {
+    mutating func scanHash() throws(RedisError) {
         var cursor = try cursor(2)
         guard let value = valueToRead(arguments[1]) else { return writeNothing() }
         guard case .hash(let hash) = value else { throw .wrongType }
@@ -91,7 +91,8 @@ extension Keyspace {
             for index in 0..<table.count { take(index) }
             cursor = 0
         } else {
-            var (seen, rounds) = (0, options.count &* 10)
+            var seen = 0
+            var rounds = options.count &* 10
             repeat {
                 cursor = table.scan(cursor) {
                     take($0)
@@ -103,13 +104,14 @@ extension Keyspace {
         writeScan(cursor, found)
     }
 
-    mutating func scanSet() throws(CommandError) {
+    mutating func scanSet() throws(RedisError) {
         var cursor = try cursor(2)
         guard let value = valueToRead(arguments[1]) else { return writeNothing() }
         guard case .set(let set) = value else { throw .wrongType }
         let options = try scanOptions(from: 3, ofKeys: false)
         var found: [ByteString] = []
-        var (seen, rounds) = (0, options.count &* 10)
+        var seen = 0
+        var rounds = options.count &* 10
         repeat {
             cursor = set.scan(cursor) { member in
                 seen += 1
@@ -120,7 +122,7 @@ extension Keyspace {
         writeScan(cursor, found)
     }
 
-    mutating func scanSorted() throws(CommandError) {
+    mutating func scanSorted() throws(RedisError) {
         var cursor = try cursor(2)
         guard let value = valueToRead(arguments[1]) else { return writeNothing() }
         guard case .sorted(let sorted) = value else { throw .wrongType }
@@ -138,7 +140,8 @@ extension Keyspace {
             sorted.tree.forEach(in: 0..<sorted.count) { take($1, $0) }
             cursor = 0
         } else {
-            var (seen, rounds) = (0, options.count &* 10)
+            var seen = 0
+            var rounds = options.count &* 10
             repeat {
                 cursor = table.scan(cursor) {
                     take(table[$0].key, table[$0].value)

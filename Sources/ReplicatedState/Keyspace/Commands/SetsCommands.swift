@@ -1,7 +1,7 @@
 // Sets (t_set.c).
 
 extension Keyspace {
-    private mutating func setToRead(_ key: ByteString) throws(CommandError) -> SetObject? {
+    private mutating func setToRead(_ key: ByteString) throws(RedisError) -> SetObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .set(let object) = value(at: index) else { throw .wrongType }
         return object
@@ -9,7 +9,7 @@ extension Keyspace {
 
     private mutating func setToChange(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: SetObject)? {
+    ) throws(RedisError) -> (index: Int, object: SetObject)? {
         guard let index = find(key) else { return nil }
         guard case .set(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
@@ -17,7 +17,7 @@ extension Keyspace {
 
     private mutating func setToFill(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: SetObject) {
+    ) throws(RedisError) -> (index: Int, object: SetObject) {
         if let found = try setToChange(key) { return found }
         let object = SetObject(hash: hash)
         return (add(key, .set(object)), object)
@@ -25,14 +25,14 @@ extension Keyspace {
 
     // MARK: Members
 
-    mutating func addMembers() throws(CommandError) {
+    mutating func addMembers() throws(RedisError) {
         let key = arguments[1]
         let (index, object) = try setToFill(key)
         var count = 0
-        for place in 2..<arguments.count {
-            let isNew = object.add(arguments[place], limits: settings)
+        for index in 2..<arguments.count {
+            let isNew = object.add(arguments[index], limits: settings)
             // What is there is added too, where another replica may remove it at this moment.
-            if isNew || settings.hasReplicas { record(.addMember(stored(key), arguments[place])) }
+            if isNew || settings.hasReplicas { record(.addMember(stored(key), arguments[index])) }
             if isNew { count += 1 }
         }
         if count > 0 {
@@ -42,12 +42,12 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    mutating func removeMembers() throws(CommandError) {
+    mutating func removeMembers() throws(RedisError) {
         let key = arguments[1]
         guard let (index, object) = try setToChange(key) else { return reply.integer(0) }
         var count = 0
-        for place in 2..<arguments.count where object.remove(arguments[place]) {
-            record(.removeMember(stored(key), arguments[place]))
+        for index in 2..<arguments.count where object.remove(arguments[index]) {
+            record(.removeMember(stored(key), arguments[index]))
             count += 1
         }
         if count > 0 {
@@ -57,8 +57,10 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    mutating func moveMember() throws(CommandError) {
-        let (source, target, member) = (arguments[1], arguments[2], arguments[3])
+    mutating func moveMember() throws(RedisError) {
+        let source = arguments[1]
+        let target = arguments[2]
+        let member = arguments[3]
         guard let (_, object) = try setToChange(source) else { return reply.integer(0) }
         let other = try setToChange(target)
         if other?.object === object { return reply.integer(object.contains(member) ? 1 : 0) }
@@ -75,24 +77,24 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func isMember() throws(CommandError) {
+    mutating func isMember() throws(RedisError) {
         let has = try setToRead(arguments[1])?.contains(arguments[2]) ?? false
         reply.integer(has ? 1 : 0)
     }
 
-    mutating func areMembers() throws(CommandError) {
+    mutating func areMembers() throws(RedisError) {
         let object = try setToRead(arguments[1])
         reply.array(arguments.count - 2)
-        for place in 2..<arguments.count {
-            reply.integer(object?.contains(arguments[place]) == true ? 1 : 0)
+        for index in 2..<arguments.count {
+            reply.integer(object?.contains(arguments[index]) == true ? 1 : 0)
         }
     }
 
-    mutating func countMembers() throws(CommandError) {
+    mutating func countMembers() throws(RedisError) {
         reply.integer(try setToRead(arguments[1])?.count ?? 0)
     }
 
-    mutating func members() throws(CommandError) {
+    mutating func members() throws(RedisError) {
         guard let object = try setToRead(arguments[1]) else { return reply.set(0) }
         write(object)
     }
@@ -104,7 +106,7 @@ extension Keyspace {
 
     // MARK: Drawing
 
-    mutating func popMembers() throws(CommandError) {
+    mutating func popMembers() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         let key = arguments[1]
         let count = arguments.count == 3 ? try positive(2) : nil
@@ -135,7 +137,7 @@ extension Keyspace {
         settle(key, at: index, isEmpty: object.count == 0)
     }
 
-    mutating func anyMembers() throws(CommandError) {
+    mutating func anyMembers() throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         guard arguments.count == 3 else {
             guard let object = try setToRead(arguments[1]) else { return reply.null() }
@@ -157,9 +159,9 @@ extension Keyspace {
         case difference = "diff"
     }
 
-    private mutating func sets(_ range: Range<Int>) throws(CommandError) -> [SetObject?] {
+    private mutating func sets(_ range: Range<Int>) throws(RedisError) -> [SetObject?] {
         var sets: [SetObject?] = []
-        for place in range { sets.append(try setToRead(arguments[place])) }
+        for position in range { sets.append(try setToRead(arguments[position])) }
         return sets
     }
 
@@ -192,11 +194,11 @@ extension Keyspace {
         return result
     }
 
-    mutating func combineSets(_ operation: SetOperation) throws(CommandError) {
+    mutating func combineSets(_ operation: SetOperation) throws(RedisError) {
         write(combined(operation, try sets(1..<arguments.count)))
     }
 
-    mutating func storeCombinedSets(_ operation: SetOperation) throws(CommandError) {
+    mutating func storeCombinedSets(_ operation: SetOperation) throws(RedisError) {
         let sets = try sets(2..<arguments.count)
         let sizes = sets.map { $0?.count ?? 0 }
         if defers(touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)) { return }
@@ -207,17 +209,17 @@ extension Keyspace {
         reply.integer(result.count)
     }
 
-    mutating func countIntersection() throws(CommandError) {
+    mutating func countIntersection() throws(RedisError) {
         let number = try count(1, atLeast: 1, or: "numkeys should be greater than 0")
         guard number <= arguments.count - 2 else {
-            throw CommandError("Number of keys can't be greater than number of args")
+            throw RedisError("Number of keys can't be greater than number of args")
         }
         var limit = 0
-        var place = 2 + number
-        while place < arguments.count {
-            guard arguments[place].isWord("limit"), place + 1 < arguments.count else { throw .syntax }
-            limit = try count(place + 1, atLeast: 0, or: "LIMIT can't be negative")
-            place += 2
+        var position = 2 + number
+        while position < arguments.count {
+            guard arguments[position].isWord("limit"), position + 1 < arguments.count else { throw .syntax }
+            limit = try count(position + 1, atLeast: 0, or: "LIMIT can't be negative")
+            position += 2
         }
         let sets = try sets(2..<2 + number)
         reply.integer(combined(.intersection, sets, limit: limit == 0 ? .max : limit).count)

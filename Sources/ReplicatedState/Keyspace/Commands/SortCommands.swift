@@ -17,18 +17,20 @@ extension Keyspace {
     private struct Weighed {
         var element: ByteString
         /// Where it stood.
-        var place: Int
+        var position: Int
         var score = 0.0
         /// nil: nothing is there to compare.
         var text: ByteString?
     }
 
-    mutating func sort(isReadOnly: Bool) throws(CommandError) {
+    mutating func sort(isReadOnly: Bool) throws(RedisError) {
         var options = try sortOptions(isReadOnly)
         let (elements, kind) = try elementsToSort(options)
         if options.keepsOrder, kind == .set, options.target != nil || isInScript {
             // A set has no order of its own to keep.
-            (options.keepsOrder, options.isAlphabetic, options.by) = (false, true, nil)
+            options.keepsOrder = false
+            options.isAlphabetic = true
+            options.by = nil
         }
         let chosen = Keyspace.range(options.start, options.count, of: elements.count)
         var rows = elements
@@ -50,12 +52,12 @@ extension Keyspace {
         for value in values { if let value { reply.bulk(value) } else { reply.null() } }
     }
 
-    private func sortOptions(_ isReadOnly: Bool) throws(CommandError) -> SortOptions {
+    private func sortOptions(_ isReadOnly: Bool) throws(RedisError) -> SortOptions {
         var options = SortOptions()
-        var place = 2
-        while place < arguments.count {
-            let word = arguments[place]
-            let left = arguments.count - place - 1
+        var position = 2
+        while position < arguments.count {
+            let word = arguments[position]
+            let left = arguments.count - position - 1
             if word.isWord("asc") {
                 options.isDescending = false
             } else if word.isWord("desc") {
@@ -63,31 +65,31 @@ extension Keyspace {
             } else if word.isWord("alpha") {
                 options.isAlphabetic = true
             } else if word.isWord("limit"), left >= 2 {
-                (options.start, options.count) = (try integer(place + 1), try integer(place + 2))
-                place += 2
+                (options.start, options.count) = (try integer(position + 1), try integer(position + 2))
+                position += 2
             } else if !isReadOnly, word.isWord("store"), left >= 1 {
-                options.target = arguments[place + 1]
-                place += 1
+                options.target = arguments[position + 1]
+                position += 1
             } else if word.isWord("by"), left >= 1 {
-                let pattern = SortPattern(arguments[place + 1])
+                let pattern = SortPattern(arguments[position + 1])
                 options.by = pattern
                 // Once constant, always: that is how Redis reads a later BY.
                 if !pattern.hasStar { options.keepsOrder = true }
-                place += 1
+                position += 1
             } else if word.isWord("get"), left >= 1 {
-                options.gets.append(SortPattern(arguments[place + 1]))
-                place += 1
+                options.gets.append(SortPattern(arguments[position + 1]))
+                position += 1
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         return options
     }
 
     private mutating func elementsToSort(
         _ options: SortOptions
-    ) throws(CommandError) -> ([ByteString], Value.Kind) {
+    ) throws(RedisError) -> ([ByteString], Value.Kind) {
         guard let value = valueToRead(arguments[1]) else { return ([], .list) }
         var elements: [ByteString] = []
         switch value {
@@ -119,11 +121,11 @@ extension Keyspace {
 
     private mutating func sorted(
         _ elements: [ByteString], _ options: SortOptions
-    ) throws(CommandError) -> [ByteString] {
+    ) throws(RedisError) -> [ByteString] {
         var weighed: [Weighed] = []
         var isNumeric = true
-        for (place, element) in elements.enumerated() {
-            var one = Weighed(element: element, place: place)
+        for (index, element) in elements.enumerated() {
+            var one = Weighed(element: element, position: index)
             let weight: ByteString? = if let by = options.by { lookUp(by, element) } else { element }
             if options.isAlphabetic {
                 // Where nothing is stored Redis compares as C does: up to a zero byte.
@@ -135,7 +137,7 @@ extension Keyspace {
             }
             weighed.append(one)
         }
-        guard isNumeric else { throw CommandError("One or more scores can't be converted into double") }
+        guard isNumeric else { throw RedisError("One or more scores can't be converted into double") }
         if options.isAlphabetic {
             weighed.sort { Keyspace.isBefore($0, $1, options) }
         } else {
@@ -151,7 +153,7 @@ extension Keyspace {
     }
 
     private static func isBefore(_ a: Weighed, _ b: Weighed, _ options: SortOptions) -> Bool {
-        if a.text == b.text { return a.place < b.place }
+        if a.text == b.text { return a.position < b.position }
         let (low, high) = options.isDescending ? (b, a) : (a, b)
         guard let first = low.text else { return true }
         guard let second = high.text else { return false }
@@ -190,7 +192,10 @@ private struct SortPattern {
         isElement = text == "#"
         let bytes = text.bytes
         guard let star = bytes.firstIndex(of: UInt8(ascii: "*")) else {
-            (before, after, hasStar, field) = (bytes, [], false, nil)
+            before = bytes
+            after = []
+            hasStar = false
+            field = nil
             return
         }
         hasStar = true
@@ -204,7 +209,8 @@ private struct SortPattern {
             after = Array(rest[..<arrow])
             field = ByteString(Array(rest[(arrow + 2)...]))
         } else {
-            (after, field) = (rest, nil)
+            after = rest
+            field = nil
         }
     }
 

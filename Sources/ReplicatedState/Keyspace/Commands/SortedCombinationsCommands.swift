@@ -61,7 +61,7 @@ extension Keyspace {
     /// `first`: the place of the number of keys. `stores`: the key before it gets the result.
     mutating func combineSorted(
         _ operation: SetOperation, countAt first: Int, stores: Bool = false, onlyCounts: Bool = false
-    ) throws(CommandError) {
+    ) throws(RedisError) {
         var combination = try operands(countAt: first)
         try readOptions(
             &combination, operation, from: first + 1 + combination.operands.count, stores, onlyCounts)
@@ -84,15 +84,15 @@ extension Keyspace {
         }
     }
 
-    private mutating func operands(countAt first: Int) throws(CommandError) -> Combination {
+    private mutating func operands(countAt first: Int) throws(RedisError) -> Combination {
         let number = try integer(first)
         guard number >= 1 else {
-            throw CommandError("at least 1 input key is needed for '\(commandName)' command")
+            throw RedisError("at least 1 input key is needed for '\(commandName)' command")
         }
         guard number <= arguments.count - (first + 1) else { throw .syntax }
         var combination = Combination()
-        for place in first + 1...first + Int(number) {
-            switch valueToRead(arguments[place]) {
+        for position in first + 1...first + Int(number) {
+            switch valueToRead(arguments[position]) {
             case nil: combination.operands.append((nil, 1))
             case .set(let set): combination.operands.append((.set(set), 1))
             case .sorted(let sorted): combination.operands.append((.sorted(sorted), 1))
@@ -105,33 +105,33 @@ extension Keyspace {
     private func readOptions(
         _ combination: inout Combination, _ operation: SetOperation, from start: Int, _ stores: Bool,
         _ onlyCounts: Bool
-    ) throws(CommandError) {
-        var place = start
+    ) throws(RedisError) {
+        var position = start
         let weighs = operation != .difference && !onlyCounts
-        while place < arguments.count {
-            let left = arguments.count - place
-            if weighs, left >= combination.operands.count + 1, arguments[place].isWord("weights") {
+        while position < arguments.count {
+            let left = arguments.count - position
+            if weighs, left >= combination.operands.count + 1, arguments[position].isWord("weights") {
                 for index in combination.operands.indices {
-                    place += 1
+                    position += 1
                     combination.operands[index].weight = try double(
-                        place, or: CommandError("weight value is not a float"))
+                        position, or: RedisError("weight value is not a float"))
                 }
-            } else if weighs, left >= 2, arguments[place].isWord("aggregate") {
-                place += 1
-                combination.aggregate = try aggregate(arguments[place])
-            } else if !stores, !onlyCounts, arguments[place].isWord("withscores") {
+            } else if weighs, left >= 2, arguments[position].isWord("aggregate") {
+                position += 1
+                combination.aggregate = try aggregate(arguments[position])
+            } else if !stores, !onlyCounts, arguments[position].isWord("withscores") {
                 combination.withScores = true
-            } else if onlyCounts, left >= 2, arguments[place].isWord("limit") {
-                place += 1
-                combination.limit = try count(place, atLeast: 0, or: "LIMIT can't be negative")
+            } else if onlyCounts, left >= 2, arguments[position].isWord("limit") {
+                position += 1
+                combination.limit = try count(position, atLeast: 0, or: "LIMIT can't be negative")
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
     }
 
-    private func aggregate(_ word: ByteString) throws(CommandError) -> Aggregate {
+    private func aggregate(_ word: ByteString) throws(RedisError) -> Aggregate {
         if word.isWord("sum") { return .sum }
         if word.isWord("min") { return .min }
         if word.isWord("max") { return .max }
@@ -192,7 +192,8 @@ extension Keyspace {
     /// The smallest first, as Redis takes them: floating-point sums depend on the order.
     private func ordered(_ combination: Combination) -> [(operand: Operand?, weight: Double)] {
         combination.operands.enumerated().sorted { a, b in
-            let (m, n) = (a.element.operand?.count ?? 0, b.element.operand?.count ?? 0)
+            let m = a.element.operand?.count ?? 0
+            let n = b.element.operand?.count ?? 0
             return m == n ? a.offset < b.offset : m < n
         }.map(\.element)
     }

@@ -41,7 +41,8 @@ struct NameBounds {
 
     init?(_ low: ByteString, _ high: ByteString) {
         guard let a = NameBounds.bound(low), let b = NameBounds.bound(high) else { return nil }
-        (self.low, self.high) = (a, b)
+        self.low = a
+        self.high = b
     }
 
     private static func bound(_ text: ByteString) -> Bound? {
@@ -92,16 +93,17 @@ extension Keyspace {
     /// ZRANGE and what it replaces. `first`: the place of the key; `stores`: ZRANGESTORE.
     mutating func scoredRange(
         _ kind: RangeKind? = nil, reversed: Bool? = nil, first: Int = 1, stores: Bool = false
-    ) throws(CommandError) {
+    ) throws(RedisError) {
         var options = RangeOptions(kind: kind, reversed: reversed)
         try readRangeOptions(&options, from: first + 3, stores: stores)
-        let (kind, isReversed) = (options.kind ?? .rank, options.reversed ?? false)
+        let kind = options.kind ?? .rank
+        let isReversed = options.reversed ?? false
         if options.limit != -1, kind == .rank {
-            throw CommandError(
+            throw RedisError(
                 "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
         }
         if options.withScores, kind == .name {
-            throw CommandError("syntax error, WITHSCORES not supported in combination with BYLEX")
+            throw RedisError("syntax error, WITHSCORES not supported in combination with BYLEX")
         }
         let (low, high) = isReversed && kind != .rank ? (first + 2, first + 1) : (first + 1, first + 2)
         let bounds = try rangeBounds(kind, low, high)
@@ -119,17 +121,18 @@ extension Keyspace {
 
     private func readRangeOptions(
         _ options: inout RangeOptions, from start: Int, stores: Bool
-    ) throws(CommandError) {
-        let (given, direction) = (options.kind, options.reversed)
-        var place = start
-        while place < arguments.count {
-            let word = arguments[place]
+    ) throws(RedisError) {
+        let given = options.kind
+        let direction = options.reversed
+        var position = start
+        while position < arguments.count {
+            let word = arguments[position]
             if !stores, word.isWord("withscores") {
                 options.withScores = true
-            } else if word.isWord("limit"), place + 2 < arguments.count {
-                options.offset = try integer(place + 1)
-                options.limit = try integer(place + 2)
-                place += 2
+            } else if word.isWord("limit"), position + 2 < arguments.count {
+                options.offset = try integer(position + 1)
+                options.limit = try integer(position + 2)
+                position += 2
             } else if direction == nil, options.reversed == nil, word.isWord("rev") {
                 options.reversed = true
             } else if given == nil, options.kind == nil, word.isWord("bylex") {
@@ -139,7 +142,7 @@ extension Keyspace {
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
     }
 
@@ -149,7 +152,7 @@ extension Keyspace {
         case names(NameBounds)
     }
 
-    private func rangeBounds(_ kind: RangeKind, _ low: Int, _ high: Int) throws(CommandError) -> Bounds {
+    private func rangeBounds(_ kind: RangeKind, _ low: Int, _ high: Int) throws(RedisError) -> Bounds {
         switch kind {
         case .rank: return .ranks(try integer(low), try integer(high))
         case .score: return .scores(try scoreBounds(low, high))
@@ -157,16 +160,16 @@ extension Keyspace {
         }
     }
 
-    private func scoreBounds(_ low: Int, _ high: Int) throws(CommandError) -> ScoreBounds {
+    private func scoreBounds(_ low: Int, _ high: Int) throws(RedisError) -> ScoreBounds {
         guard let bounds = ScoreBounds(arguments[low], arguments[high]) else {
-            throw CommandError("min or max is not a float")
+            throw RedisError("min or max is not a float")
         }
         return bounds
     }
 
-    private func nameBounds(_ low: Int, _ high: Int) throws(CommandError) -> NameBounds {
+    private func nameBounds(_ low: Int, _ high: Int) throws(RedisError) -> NameBounds {
         guard let bounds = NameBounds(arguments[low], arguments[high]) else {
-            throw CommandError("min or max not valid string range item")
+            throw RedisError("min or max not valid string range item")
         }
         return bounds
     }
@@ -214,13 +217,13 @@ extension Keyspace {
 
     // MARK: Counting and removing
 
-    mutating func countRange(_ kind: RangeKind) throws(CommandError) {
+    mutating func countRange(_ kind: RangeKind) throws(RedisError) {
         let bounds = try rangeBounds(kind, 2, 3)
         guard let object = try sortedToRead(arguments[1]) else { return reply.integer(0) }
         reply.integer(ranks(bounds, false, RangeOptions(), object).count)
     }
 
-    mutating func removeRange(_ kind: RangeKind) throws(CommandError) {
+    mutating func removeRange(_ kind: RangeKind) throws(RedisError) {
         let bounds = try rangeBounds(kind, 2, 3)
         let key = arguments[1]
         guard let (index, object) = try sortedToChange(key) else { return reply.integer(0) }

@@ -1,7 +1,7 @@
 // Sorted sets: members and their scores (t_zset.c).
 
 extension Keyspace {
-    mutating func sortedToRead(_ key: ByteString) throws(CommandError) -> SortedObject? {
+    mutating func sortedToRead(_ key: ByteString) throws(RedisError) -> SortedObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .sorted(let object) = value(at: index) else { throw .wrongType }
         return object
@@ -9,7 +9,7 @@ extension Keyspace {
 
     mutating func sortedToChange(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: SortedObject)? {
+    ) throws(RedisError) -> (index: Int, object: SortedObject)? {
         guard let index = find(key) else { return nil }
         guard case .sorted(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
@@ -40,40 +40,41 @@ extension Keyspace {
         }
     }
 
-    mutating func addScores() throws(CommandError) {
+    mutating func addScores() throws(RedisError) {
         var options = AddOptions()
         var first = 2
         while first < arguments.count, options.take(arguments[first]) { first += 1 }
         try addScores(options, from: first)
     }
 
-    mutating func increaseScore() throws(CommandError) {
+    mutating func increaseScore() throws(RedisError) {
         var options = AddOptions()
         options.adds = true
         try addScores(options, from: 2)
     }
 
-    private mutating func addScores(_ options: AddOptions, from first: Int) throws(CommandError) {
+    private mutating func addScores(_ options: AddOptions, from first: Int) throws(RedisError) {
         let count = arguments.count - first
         guard count > 0, count % 2 == 0 else { throw .syntax }
         if options.nx, options.xx {
-            throw CommandError("XX and NX options at the same time are not compatible")
+            throw RedisError("XX and NX options at the same time are not compatible")
         }
         if options.nx && (options.gt || options.lt) || options.gt && options.lt {
-            throw CommandError("GT, LT, and/or NX options at the same time are not compatible")
+            throw RedisError("GT, LT, and/or NX options at the same time are not compatible")
         }
         if options.adds, count > 2 {
-            throw CommandError("INCR option supports a single increment-element pair")
+            throw RedisError("INCR option supports a single increment-element pair")
         }
         var scores: [Double] = []
-        for place in stride(from: first, to: arguments.count, by: 2) { scores.append(try double(place)) }
+        for index in stride(from: first, to: arguments.count, by: 2) { scores.append(try double(index)) }
 
         let key = arguments[1]
         let found = try sortedToChange(key)
         if found == nil, options.xx {
             return options.adds ? reply.null() : reply.integer(0)
         }
-        var (new, updated) = (0, 0)
+        var new = 0
+        var updated = 0
         var outcome = AddOutcome.nothing
         let object = found?.object ?? SortedObject(hash: hash)
         if found == nil { add(key, .sorted(object)) }
@@ -83,7 +84,7 @@ extension Keyspace {
             case .added: new += 1
             case .updated: updated += 1
             case .notANumber:
-                throw CommandError("resulting score is not a number (NaN)")
+                throw RedisError("resulting score is not a number (NaN)")
             case .nothing, .same: break
             }
         }
@@ -142,12 +143,12 @@ extension Keyspace {
 
     // MARK: Removing
 
-    mutating func removeScored() throws(CommandError) {
+    mutating func removeScored() throws(RedisError) {
         let key = arguments[1]
         guard let (index, object) = try sortedToChange(key) else { return reply.integer(0) }
         var count = 0
-        for place in 2..<arguments.count where object.remove(arguments[place]) {
-            record(.removeScored(stored(key), member: arguments[place]))
+        for index in 2..<arguments.count where object.remove(arguments[index]) {
+            record(.removeScored(stored(key), member: arguments[index]))
             count += 1
         }
         if count > 0 {
@@ -157,7 +158,7 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    mutating func popScores(highest: Bool) throws(CommandError) {
+    mutating func popScores(highest: Bool) throws(RedisError) {
         guard arguments.count <= 3 else { throw .syntax }
         let count = arguments.count == 3 ? Int(try positive(2)) : nil
         let key = arguments[1]
@@ -186,7 +187,7 @@ extension Keyspace {
         settle(key, at: index, isEmpty: object.count == 0)
     }
 
-    mutating func waitToPopScore(highest: Bool) throws(CommandError) {
+    mutating func waitToPopScore(highest: Bool) throws(RedisError) {
         let timeout = try timeout(arguments.count - 1)
         let keys = Array(arguments[1..<arguments.count - 1])
         for key in keys {
@@ -200,7 +201,7 @@ extension Keyspace {
     }
 
     /// ZMPOP, and BZMPOP where `first` is 2: the place of the number of keys.
-    mutating func popScoresFromFirst(countAt first: Int) throws(CommandError) {
+    mutating func popScoresFromFirst(countAt first: Int) throws(RedisError) {
         let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
         let end = arguments[first + number + 1]
@@ -223,26 +224,26 @@ extension Keyspace {
 
     // MARK: Reading
 
-    mutating func countScored() throws(CommandError) {
+    mutating func countScored() throws(RedisError) {
         reply.integer(try sortedToRead(arguments[1])?.count ?? 0)
     }
 
-    mutating func score() throws(CommandError) {
+    mutating func score() throws(RedisError) {
         guard let score = try sortedToRead(arguments[1])?.score(of: arguments[2]) else {
             return reply.null()
         }
         reply.double(score)
     }
 
-    mutating func scores() throws(CommandError) {
+    mutating func scores() throws(RedisError) {
         let object = try sortedToRead(arguments[1])
         reply.array(arguments.count - 2)
-        for place in 2..<arguments.count {
-            if let score = object?.score(of: arguments[place]) { reply.double(score) } else { reply.null() }
+        for index in 2..<arguments.count {
+            if let score = object?.score(of: arguments[index]) { reply.double(score) } else { reply.null() }
         }
     }
 
-    mutating func rank(fromHighest: Bool) throws(CommandError) {
+    mutating func rank(fromHighest: Bool) throws(RedisError) {
         guard let object = try sortedToRead(arguments[1]), let score = object.score(of: arguments[2]) else {
             return reply.null()
         }
@@ -250,7 +251,7 @@ extension Keyspace {
         reply.integer(fromHighest ? object.count - 1 - rank : rank)
     }
 
-    mutating func anyScored() throws(CommandError) {
+    mutating func anyScored() throws(RedisError) {
         guard arguments.count > 2 else {
             guard let object = try sortedToRead(arguments[1]) else { return reply.null() }
             return reply.bulk(object.table[dice.below(object.count)].key)

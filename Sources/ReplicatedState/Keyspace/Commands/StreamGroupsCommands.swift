@@ -76,26 +76,26 @@ extension Keyspace {
         }
     }
 
-    func admitGroups() throws(CommandError) {
+    func admitGroups() throws(RedisError) {
         guard strong.hasOlder else { return }
-        throw CommandError(
+        throw RedisError(
             "a replica of this state runs mesh 0.1.0, which has no consumer groups: upgrade all replicas first"
         )
     }
 
     // MARK: XGROUP
 
-    private mutating func groupsStream() throws(CommandError) -> StreamObject {
+    private mutating func groupsStream() throws(RedisError) -> StreamObject {
         if let found = try streamToChange(arguments[2]) { return found.object }
-        throw CommandError(
+        throw RedisError(
             "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the "
                 + "MKSTREAM option to create an empty stream automatically.")
     }
 
     /// The group that the fourth word names.
-    func namedGroup(of stream: StreamObject) throws(CommandError) -> OpenGroup {
+    func namedGroup(of stream: StreamObject) throws(RedisError) -> OpenGroup {
         guard let group = stream.group(arguments[3]) else {
-            throw CommandError(
+            throw RedisError(
                 code: "NOGROUP", "No such consumer group '", arguments[3], "' for key name '", arguments[2],
                 "'")
         }
@@ -103,19 +103,21 @@ extension Keyspace {
     }
 
     /// CREATE and SETID.
-    mutating func placeGroup(creates: Bool) throws(CommandError) {
-        var (place, makes, read) = (5, false, StreamGroup.Position.unknown)
-        while place < arguments.count {
-            if creates, arguments[place].isWord("mkstream") {
+    mutating func placeGroup(creates: Bool) throws(RedisError) {
+        var index = 5
+        var makes = false
+        var read = StreamGroup.Position.unknown
+        while index < arguments.count {
+            if creates, arguments[index].isWord("mkstream") {
                 makes = true
-            } else if arguments[place].isWord("entriesread"), place + 1 < arguments.count {
-                place += 1
-                read = try integer(place)
-                guard read >= -1 else { throw CommandError("value for ENTRIESREAD must be positive or -1") }
+            } else if arguments[index].isWord("entriesread"), index + 1 < arguments.count {
+                index += 1
+                read = try integer(index)
+                guard read >= -1 else { throw RedisError("value for ENTRIESREAD must be positive or -1") }
             } else {
                 throw subcommandSyntax
             }
-            place += 1
+            index += 1
         }
         let stream: StreamObject? = makes ? try streamToChange(arguments[2])?.object : try groupsStream()
         var open: OpenGroup?
@@ -129,18 +131,20 @@ extension Keyspace {
         reply.ok()
     }
 
-    var subcommandSyntax: CommandError {
-        CommandError(
+    var subcommandSyntax: RedisError {
+        RedisError(
             "unknown subcommand or wrong number of arguments for '", arguments[1],
             "'. Try \(arguments[0].text.uppercased()) HELP.")
     }
 
     private mutating func create(at position: StreamGroup.Position, _ found: StreamObject?)
-        throws(CommandError)
+        throws(RedisError)
     {
-        let (key, name, stream) = (arguments[2], arguments[3], found ?? StreamObject())
+        let key = arguments[2]
+        let name = arguments[3]
+        let stream = found ?? StreamObject()
         guard stream.group(name) == nil else {
-            throw CommandError(coded: "BUSYGROUP Consumer Group name already exists")
+            throw RedisError(coded: "BUSYGROUP Consumer Group name already exists")
         }
         try admitGroups()
         if found == nil { put(.stream(stream), under: key, expiry: Item.never) }
@@ -155,8 +159,8 @@ extension Keyspace {
     /// All behind the position is due again.
     private mutating func reset(_ open: OpenGroup, to position: StreamGroup.Position) {
         for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { forgetDone(id, open) }
-        for place in open.group.pending.places(from: position.id) {
-            let id = open.group.pending[place]
+        for index in open.group.pending.positions(from: position.id) {
+            let id = open.group.pending[index]
             guard id > position.id, var delivery = open.group.delivery(of: id), delivery.fingerprint != 0
             else { continue }
             delivery.fingerprint = 0
@@ -168,7 +172,7 @@ extension Keyspace {
         notify(.stream, "xgroup-setid", open.key)
     }
 
-    mutating func destroyGroup() throws(CommandError) {
+    mutating func destroyGroup() throws(RedisError) {
         let stream = try groupsStream()
         guard let open = try? namedGroup(of: stream) else { return reply.integer(0) }
         for removal in open.group.records(removing: true) { change(open, removal) }
@@ -178,7 +182,7 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func createConsumer() throws(CommandError) {
+    mutating func createConsumer() throws(RedisError) {
         let stream = try groupsStream()
         let open = try namedGroup(of: stream)
         guard open.group.consumers[arguments[4]] == nil else { return reply.integer(0) }
@@ -187,11 +191,11 @@ extension Keyspace {
         reply.integer(1)
     }
 
-    mutating func deleteConsumer() throws(CommandError) {
+    mutating func deleteConsumer() throws(RedisError) {
         let stream = try groupsStream()
         let open = try namedGroup(of: stream)
         guard let pending = open.group.consumers[arguments[4]]?.pending else { return reply.integer(0) }
-        for place in 0..<pending.count { release(pending[place], open) }
+        for index in 0..<pending.count { release(pending[index], open) }
         change(open, .consumer(arguments[4], seen: nil))
         finish(open)
         notify(.stream, "xgroup-delconsumer", open.key)
@@ -199,13 +203,13 @@ extension Keyspace {
     }
 }
 
-extension CommandError {
+extension RedisError {
     /// As C has it, a word ends at its first zero byte.
     fileprivate init(code: String, _ parts: ByteString...) {
         text = ByteString(Array((code + " ").utf8) + parts.flatMap { $0.bytes.prefix { $0 != 0 } })
     }
 
-    static func noGroup(_ key: ByteString, _ group: ByteString, _ more: ByteString = "") -> CommandError {
-        CommandError(code: "NOGROUP", "No such key '", key, "' or consumer group '", group, "'", more)
+    static func noGroup(_ key: ByteString, _ group: ByteString, _ more: ByteString = "") -> RedisError {
+        RedisError(code: "NOGROUP", "No such key '", key, "' or consumer group '", group, "'", more)
     }
 }

@@ -1,7 +1,7 @@
 // XINFO.
 
 extension Keyspace {
-    private mutating func describedStream() throws(CommandError) -> StreamObject {
+    private mutating func describedStream() throws(RedisError) -> StreamObject {
         guard let stream = try streamToRead(arguments[2]) else { throw .noKey }
         return stream
     }
@@ -25,7 +25,7 @@ extension Keyspace {
         reply.array(count)
     }
 
-    mutating func describeConsumers() throws(CommandError) {
+    mutating func describeConsumers() throws(RedisError) {
         let stream = try describedStream()
         let consumers = try namedGroup(of: stream).group.sortedConsumers
         reply.array(consumers.count)
@@ -37,7 +37,7 @@ extension Keyspace {
         }
     }
 
-    mutating func describeGroups() throws(CommandError) {
+    mutating func describeGroups() throws(RedisError) {
         let stream = try describedStream()
         let groups = stream.sortedGroups.filter(\.exists)
         reply.array(groups.count)
@@ -58,14 +58,15 @@ extension Keyspace {
         // The counters of several replicas don't add up: what is due is counted.
         if settings.hasReplicas, lag != nil {
             let due = Int64(stream.countDue(for: group))
-            (read, lag) = (read.map { _ in stream.added &- due }, due)
+            read = read.map { _ in stream.added &- due }
+            lag = due
         }
         field("last-delivered-id", id: position.id)
         field("entries-read", read)
         field("lag", lag)
     }
 
-    mutating func describeStream() throws(CommandError) {
+    mutating func describeStream() throws(RedisError) {
         let stream = try describedStream()
         let isFull = arguments.count > 3
         if isFull {
@@ -88,14 +89,14 @@ extension Keyspace {
         field("recorded-first-entry-id", id: stream.count > 0 ? stream[0].id : .least)
         guard isFull else {
             field("groups", count: groups.count)
-            for (name, place) in [("first-entry", 0), ("last-entry", stream.count - 1)] {
+            for (name, position) in [("first-entry", 0), ("last-entry", stream.count - 1)] {
                 reply.bulk(name)
-                if stream.count > 0 { write(stream[place]) } else { reply.null() }
+                if stream.count > 0 { write(stream[position]) } else { reply.null() }
             }
             return
         }
         field("entries", list: min(stream.count, most))
-        for place in 0..<min(stream.count, most) { write(stream[place]) }
+        for index in 0..<min(stream.count, most) { write(stream[index]) }
         field("groups", list: groups.count)
         for group in groups {
             reply.map(7)
@@ -117,10 +118,10 @@ extension Keyspace {
     ) {
         field("pel-count", count: pending.count)
         field("pending", list: min(pending.count, most))
-        for place in 0..<min(pending.count, most) {
-            let delivery = group.delivery(of: pending[place])
+        for index in 0..<min(pending.count, most) {
+            let delivery = group.delivery(of: pending[index])
             reply.array(withConsumer ? 4 : 3)
-            reply.bulk(pending[place].text)
+            reply.bulk(pending[index].text)
             if withConsumer { reply.bulk(delivery?.consumer ?? .empty) }
             reply.integer(delivery?.time ?? 0)
             reply.integer(delivery?.count ?? 0)

@@ -2,14 +2,14 @@
 
 extension Keyspace {
     /// The group that the second and third word name.
-    private mutating func pendingGroup() throws(CommandError) -> OpenGroup {
+    private mutating func pendingGroup() throws(RedisError) -> OpenGroup {
         guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
             throw .noGroup(arguments[1], arguments[2])
         }
         return OpenGroup(key: arguments[1], stream: stream, group: group)
     }
 
-    mutating func acknowledgeEntries() throws(CommandError) {
+    mutating func acknowledgeEntries() throws(RedisError) {
         guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
             return reply.integer(0)
         }
@@ -24,7 +24,7 @@ extension Keyspace {
 
     // MARK: XPENDING
 
-    mutating func pendingEntries() throws(CommandError) {
+    mutating func pendingEntries() throws(RedisError) {
         guard arguments.count > 3 else { return summarizePending(try pendingGroup().group) }
         guard (6...9).contains(arguments.count) else { throw .syntax }
         var (first, idle): (Int, Int64) = (3, 0)
@@ -33,16 +33,17 @@ extension Keyspace {
             guard arguments.count >= 8 else { throw .syntax }
         }
         let most = max(try integer(first + 2), 0)
-        let (start, end) = (try bound(first, isStart: true), try bound(first + 1, isStart: false))
+        let start = try bound(first, isStart: true)
+        let end = try bound(first + 1, isStart: false)
         let group = try pendingGroup().group
         var pending = group.pending
         if first + 3 < arguments.count {
             pending = group.consumers[arguments[first + 3]]?.pending ?? EntryIDs()
         }
         var found: [(EntryID, StreamGroup.Delivery)] = []
-        for place in pending.places(from: start, through: end) {
+        for position in pending.positions(from: start, through: end) {
             guard found.count < most else { break }
-            let id = pending[place]
+            let id = pending[position]
             if let delivery = group.delivery(of: id), isIdle(delivery, for: idle) {
                 found.append((id, delivery))
             }
@@ -89,9 +90,9 @@ extension Keyspace {
         var isJustID = false
     }
 
-    private func claimNumber(_ place: Int, _ what: String) throws(CommandError) -> Int64 {
-        guard let number = arguments[place].integer else {
-            throw CommandError("Invalid \(what) argument for \(commandName.uppercased())")
+    private func claimNumber(_ index: Int, _ what: String) throws(RedisError) -> Int64 {
+        guard let number = arguments[index].integer else {
+            throw RedisError("Invalid \(what) argument for \(commandName.uppercased())")
         }
         return number
     }
@@ -115,33 +116,34 @@ extension Keyspace {
         for entry in entries { if claim.isJustID { reply.bulk(entry.id.text) } else { write(entry) } }
     }
 
-    mutating func claimEntries() throws(CommandError) {
+    mutating func claimEntries() throws(RedisError) {
         let open = try pendingGroup()
         let idle = max(try claimNumber(4, "min-idle-time"), 0)
-        var (ids, place): ([EntryID], Int) = ([], 5)
-        while place < arguments.count, let id = try? Keyspace.streamID(arguments[place], sequence: 0) {
+        var (ids, position): ([EntryID], Int) = ([], 5)
+        while position < arguments.count, let id = try? Keyspace.streamID(arguments[position], sequence: 0) {
             ids.append(id)
-            place += 1
+            position += 1
         }
         var (claim, forces, last) = (Claim(time: now), false, EntryID.least)
-        while place < arguments.count {
-            let (word, hasMore) = (arguments[place], place + 1 < arguments.count)
-            place += 1
+        while position < arguments.count {
+            let word = arguments[position]
+            let hasMore = position + 1 < arguments.count
+            position += 1
             if word.isWord("force") || word.isWord("justid") {
                 if word.isWord("force") { forces = true } else { claim.isJustID = true }
                 continue
             } else if word.isWord("idle"), hasMore {
-                claim.time = now &- (try claimNumber(place, "IDLE option"))
+                claim.time = now &- (try claimNumber(position, "IDLE option"))
             } else if word.isWord("time"), hasMore {
-                claim.time = try claimNumber(place, "TIME option")
+                claim.time = try claimNumber(position, "TIME option")
             } else if word.isWord("retrycount"), hasMore {
-                claim.count = try claimNumber(place, "RETRYCOUNT option")
+                claim.count = try claimNumber(position, "RETRYCOUNT option")
             } else if word.isWord("lastid"), hasMore {
-                last = try Keyspace.streamID(arguments[place], sequence: 0)
+                last = try Keyspace.streamID(arguments[position], sequence: 0)
             } else {
-                throw CommandError("Unrecognized XCLAIM option '", word, "'")
+                throw RedisError("Unrecognized XCLAIM option '", word, "'")
             }
-            place += 1
+            position += 1
         }
         if claim.time < 0 || claim.time > now { claim.time = now }
         if last > open.group.position.id {
@@ -161,26 +163,27 @@ extension Keyspace {
         write(claimed: claimed, claim)
     }
 
-    mutating func claimIdleEntries() throws(CommandError) {
+    mutating func claimIdleEntries() throws(RedisError) {
         let idle = max(try claimNumber(4, "min-idle-time"), 0)
         let start = try bound(5, isStart: true)
-        var (claim, most, place) = (Claim(time: now), 100, 6)
-        while place < arguments.count {
-            if arguments[place].isWord("count"), place + 1 < arguments.count {
-                place += 1
-                most = Int(arguments[place].integer ?? 0)
-                guard (1...Int.max / 16).contains(most) else { throw CommandError("COUNT must be > 0") }
-            } else if arguments[place].isWord("justid") {
+        var (claim, most, position) = (Claim(time: now), 100, 6)
+        while position < arguments.count {
+            if arguments[position].isWord("count"), position + 1 < arguments.count {
+                position += 1
+                most = Int(arguments[position].integer ?? 0)
+                guard (1...Int.max / 16).contains(most) else { throw RedisError("COUNT must be > 0") }
+            } else if arguments[position].isWord("justid") {
                 claim.isJustID = true
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         let open = try pendingGroup()
         var (claimed, deleted): ([StreamObject.Entry], [EntryID]) = ([], [])
         // Each wanted entry pays for a look at ten.
-        var (next, looks) = (open.group.pending.places(from: start).lowerBound, most * 10)
+        var next = open.group.pending.positions(from: start).lowerBound
+        var looks = most * 10
         while next < open.group.pending.count, looks > 0, claimed.count + deleted.count < most {
             let id = open.group.pending[next]
             looks -= 1

@@ -22,49 +22,50 @@ extension Keyspace {
     /// A read that has waited gets so many entries at most, unless it says COUNT.
     private static let entriesAfterWait = 1_000
 
-    private func readOptions(asGroup: Bool) throws(CommandError) -> ReadOptions {
-        var (options, place) = (ReadOptions(), 1)
+    private func readOptions(asGroup: Bool) throws(RedisError) -> ReadOptions {
+        var (options, position) = (ReadOptions(), 1)
         while options.keys == 0 {
-            guard place < arguments.count else { throw .syntax }
-            let (word, more) = (arguments[place], arguments.count - place - 1)
+            guard position < arguments.count else { throw .syntax }
+            let word = arguments[position]
+            let more = arguments.count - position - 1
             if word.isWord("count"), more > 0 {
-                options.count = Int(max(try integer(place + 1), 0))
+                options.count = Int(max(try integer(position + 1), 0))
             } else if word.isWord("block"), more > 0 {
                 if isInScript {
-                    throw CommandError(
+                    throw RedisError(
                         "", arguments[0], " command is not allowed with BLOCK option from scripts")
                 }
-                guard let given = arguments[place + 1].integer else {
-                    throw CommandError("timeout is not an integer or out of range")
+                guard let given = arguments[position + 1].integer else {
+                    throw RedisError("timeout is not an integer or out of range")
                 }
-                guard given >= 0 else { throw CommandError("timeout is negative") }
+                guard given >= 0 else { throw RedisError("timeout is negative") }
                 options.block = given
             } else if word.isWord("streams"), more > 0 {
                 guard more % 2 == 0 else {
-                    throw CommandError(
+                    throw RedisError(
                         "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
                     )
                 }
-                options.keys = place + 1
+                options.keys = position + 1
             } else if word.isWord("noack") || word.isWord("group") && more > 1 {
                 guard asGroup else {
-                    throw CommandError(
+                    throw RedisError(
                         "The \(word.text.uppercased()) option is only supported by XREADGROUP. "
                             + "You called XREAD instead.")
                 }
                 if word.isWord("group") {
-                    options.member = (arguments[place + 1], arguments[place + 2])
-                    place += 1
+                    options.member = (arguments[position + 1], arguments[position + 2])
+                    position += 1
                 } else {
                     options.needsAcknowledgement = false
-                    place -= 1
+                    position -= 1
                 }
             } else {
                 throw .syntax
             }
-            place += 2
+            position += 2
         }
-        if asGroup, options.member == nil { throw CommandError("Missing GROUP option for XREADGROUP") }
+        if asGroup, options.member == nil { throw RedisError("Missing GROUP option for XREADGROUP") }
         return options
     }
 
@@ -77,7 +78,7 @@ extension Keyspace {
         return (try? readOptions(asGroup: true))?.member?.group
     }
 
-    mutating func readStreams(asGroup: Bool) throws(CommandError) {
+    mutating func readStreams(asGroup: Bool) throws(RedisError) {
         let options = try readOptions(asGroup: asGroup)
         let number = (arguments.count - options.keys) / 2
         let keys = Array(arguments[options.keys..<options.keys + number])
@@ -120,17 +121,17 @@ extension Keyspace {
     /// `>` is the greatest id.
     private static func position(
         _ text: ByteString, _ object: StreamObject?, asGroup: Bool
-    ) throws(CommandError) -> EntryID {
+    ) throws(RedisError) -> EntryID {
         if text == "$" {
             guard asGroup else { return object?.last ?? .least }
-            throw CommandError(
+            throw RedisError(
                 "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
                     + "consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
                     + "return an empty result set.")
         }
         guard text == ">" else { return try streamID(text, sequence: 0) }
         guard !asGroup else { return .greatest }
-        throw CommandError(
+        throw RedisError(
             "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
         )
     }
@@ -151,10 +152,10 @@ extension Keyspace {
     private mutating func write(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int)
         -> Bool
     {
-        let places = ((after.next.map(object.place) ?? object.count)..<object.count).prefix(count)
-        guard !places.isEmpty else { return false }
-        writeHead(of: key, entries: places.count)
-        for place in places { write(object[place]) }
+        let positions = ((after.next.map(object.position) ?? object.count)..<object.count).prefix(count)
+        guard !positions.isEmpty else { return false }
+        writeHead(of: key, entries: positions.count)
+        for position in positions { write(object[position]) }
         return true
     }
 
@@ -168,21 +169,22 @@ extension Keyspace {
             see(read.consumer, open)
             deliverAgain(read, from: first, open)
         } else {
-            let places = object.due(for: group, atMost: read.count)
-            guard !places.isEmpty else { return false }
+            let positions = object.due(for: group, atMost: read.count)
+            guard !positions.isEmpty else { return false }
             see(read.consumer, open)
-            deliver(places, read, open)
+            deliver(positions, read, open)
         }
         finish(open)
         return true
     }
 
-    private mutating func deliver(_ places: [Int], _ read: GroupRead, _ open: OpenGroup) {
-        let (stream, unknown) = (open.stream, StreamGroup.Position.unknown)
+    private mutating func deliver(_ positions: [Int], _ read: GroupRead, _ open: OpenGroup) {
+        let stream = open.stream
+        let unknown = StreamGroup.Position.unknown
         var position = open.group.position
-        writeHead(of: open.key, entries: places.count)
-        for place in places {
-            let entry = stream[place]
+        writeHead(of: open.key, entries: positions.count)
+        for index in positions {
+            let entry = stream[index]
             write(entry)
             if entry.id > position.id {
                 let isCounted = position.read != unknown && !stream.hasGap(from: entry.id)
@@ -200,15 +202,15 @@ extension Keyspace {
         }
         if settings.hasReplicas { return change(open, .progress(position)) }
         // A state that was eventual may have further due entries below the highest delivered one.
-        position.id = stream[places[places.count - 1]].id
+        position.id = stream[positions[positions.count - 1]].id
         move(open, to: position)
     }
 
     private mutating func deliverAgain(_ read: GroupRead, from first: EntryID, _ open: OpenGroup) {
         let pending = open.group.consumers[read.consumer]?.pending ?? EntryIDs()
-        let places = pending.places(from: first).prefix(read.count)
-        writeHead(of: open.key, entries: places.count)
-        for id in places.map({ pending[$0] }) {
+        let positions = pending.positions(from: first).prefix(read.count)
+        writeHead(of: open.key, entries: positions.count)
+        for id in positions.map({ pending[$0] }) {
             guard let entry = open.stream.entry(id), var delivery = open.group.delivery(of: id) else {
                 reply.array(2)
                 reply.bulk(id.text)
@@ -247,11 +249,11 @@ extension Keyspace {
     }
 
     /// What a reader that waited is told once its stream or its group is gone; nil: both are there.
-    func loss(of group: ByteString, _ key: ByteString, in database: Int) -> CommandError? {
+    func loss(of group: ByteString, _ key: ByteString, in database: Int) -> RedisError? {
         guard case .stream(let object)? = databases[database].items[key]?.value else {
-            return CommandError(coded: "UNBLOCKED the stream key no longer exists")
+            return RedisError(coded: "UNBLOCKED the stream key no longer exists")
         }
         guard object.group(group) == nil else { return nil }
-        return CommandError(coded: "NOGROUP the consumer group this client was blocked on no longer exists")
+        return RedisError(coded: "NOGROUP the consumer group this client was blocked on no longer exists")
     }
 }

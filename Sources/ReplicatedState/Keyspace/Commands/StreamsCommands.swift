@@ -16,7 +16,7 @@ import Primitives
 extension Keyspace {
     // MARK: Finding
 
-    mutating func streamToRead(_ key: ByteString) throws(CommandError) -> StreamObject? {
+    mutating func streamToRead(_ key: ByteString) throws(RedisError) -> StreamObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .stream(let object) = value(at: index) else { throw .wrongType }
         return object
@@ -24,7 +24,7 @@ extension Keyspace {
 
     mutating func streamToChange(
         _ key: ByteString
-    ) throws(CommandError) -> (index: Int, object: StreamObject)? {
+    ) throws(RedisError) -> (index: Int, object: StreamObject)? {
         guard let index = find(key) else { return nil }
         guard case .stream(let object) = value(at: index) else { throw .wrongType }
         return (index, object)
@@ -32,28 +32,29 @@ extension Keyspace {
 
     // MARK: Adding
 
-    mutating func addEntry() throws(CommandError) {
+    mutating func addEntry() throws(RedisError) {
         let key = arguments[1]
-        var (place, makes) = (2, true)
-        let trimming = try trimming(&place) { argument in
+        var position = 2
+        var makes = true
+        let trimming = try trimming(&position) { argument in
             guard argument.isWord("nomkstream") else { return false }
             makes = false
             return true
         }
-        guard place < arguments.count else { throw .arity(commandName) }
-        let wanted = try NewStreamID(arguments[place])
-        guard arguments.count - place >= 3, (arguments.count - place) % 2 == 1 else {
+        guard position < arguments.count else { throw .arity(commandName) }
+        let wanted = try NewStreamID(arguments[position])
+        guard arguments.count - position >= 3, (arguments.count - position) % 2 == 1 else {
             throw .arity(commandName)
         }
         if wanted == .exact(.least) {
-            throw CommandError("The ID specified in XADD must be greater than 0-0")
+            throw RedisError("The ID specified in XADD must be greater than 0-0")
         }
         let found = try streamToChange(key)
         if found == nil, !makes { return reply.null() }
         let object = found?.object ?? StreamObject()
         let id = try newID(wanted, after: object.last, isNew: found == nil)
         let index = found?.index ?? add(key, .stream(object))
-        let words = Array(arguments[(place + 1)...])
+        let words = Array(arguments[(position + 1)...])
         object.set(id, words)
         record(.setEntry(stored(key), id: id.bytes, StreamWords.packed(words)))
         notify(.stream, "xadd", key)
@@ -68,7 +69,7 @@ extension Keyspace {
         case within(milliseconds: UInt64)
         case exact(EntryID)
 
-        init(_ text: ByteString) throws(CommandError) {
+        init(_ text: ByteString) throws(RedisError) {
             if text.bytes == [UInt8(ascii: "*")] {
                 self = .time
             } else if text.bytes.suffix(2) == [UInt8(ascii: "-"), UInt8(ascii: "*")] {
@@ -82,11 +83,11 @@ extension Keyspace {
 
     private func newID(
         _ wanted: NewStreamID, after last: EntryID, isNew: Bool
-    ) throws(CommandError) -> EntryID {
-        let small = CommandError(
+    ) throws(RedisError) -> EntryID {
+        let small = RedisError(
             "The ID specified in XADD is equal or smaller than the target stream top item")
         if last == .greatest {
-            throw CommandError("The stream has exhausted the last possible ID, unable to add more items")
+            throw RedisError("The stream has exhausted the last possible ID, unable to add more items")
         }
         switch wanted {
         case .time:
@@ -119,48 +120,48 @@ extension Keyspace {
         var limit: Int?
     }
 
-    /// MAXLEN and MINID with what belongs to them, and what `other` takes; `place` is then behind them. Without
+    /// MAXLEN and MINID with what belongs to them, and what `other` takes; `index` is then behind them. Without
     /// `other` nothing may follow.
     private func trimming(
-        _ place: inout Int, other: ((ByteString) -> Bool)? = nil
-    ) throws(CommandError) -> Trimming? {
+        _ index: inout Int, other: ((ByteString) -> Bool)? = nil
+    ) throws(RedisError) -> Trimming? {
         var (trimming, isGiven) = (Trimming(), false)
-        while place < arguments.count {
-            let isCount = arguments[place].isWord("maxlen")
-            if isCount || arguments[place].isWord("minid"), place + 1 < arguments.count {
+        while index < arguments.count {
+            let isCount = arguments[index].isWord("maxlen")
+            if isCount || arguments[index].isWord("minid"), index + 1 < arguments.count {
                 if isGiven {
-                    throw CommandError(
+                    throw RedisError(
                         "syntax error, MAXLEN and MINID options at the same time are not compatible")
                 }
                 isGiven = true
-                place += 1
-                let sign = place + 1 < arguments.count ? arguments[place].bytes : []
+                index += 1
+                let sign = index + 1 < arguments.count ? arguments[index].bytes : []
                 trimming.isApproximate = sign == [UInt8(ascii: "~")]
-                if trimming.isApproximate || sign == [UInt8(ascii: "=")] { place += 1 }
+                if trimming.isApproximate || sign == [UInt8(ascii: "=")] { index += 1 }
                 if isCount {
-                    guard let count = arguments[place].integer else { throw .notInteger }
-                    guard count >= 0 else { throw CommandError("The MAXLEN argument must be >= 0.") }
+                    guard let count = arguments[index].integer else { throw .notInteger }
+                    guard count >= 0 else { throw RedisError("The MAXLEN argument must be >= 0.") }
                     trimming.count = Int(count)
                 } else {
-                    trimming.least = try Keyspace.streamID(arguments[place], sequence: 0)
+                    trimming.least = try Keyspace.streamID(arguments[index], sequence: 0)
                 }
-            } else if arguments[place].isWord("limit"), place + 1 < arguments.count {
-                place += 1
-                guard let limit = arguments[place].integer else { throw .notInteger }
-                guard limit >= 0 else { throw CommandError("The LIMIT argument must be >= 0.") }
+            } else if arguments[index].isWord("limit"), index + 1 < arguments.count {
+                index += 1
+                guard let limit = arguments[index].integer else { throw .notInteger }
+                guard limit >= 0 else { throw RedisError("The LIMIT argument must be >= 0.") }
                 trimming.limit = Int(limit)
             } else if let other {
-                if !other(arguments[place]) { break }
+                if !other(arguments[index]) { break }
             } else {
                 throw .syntax
             }
-            place += 1
+            index += 1
         }
         if trimming.limit != nil, !isGiven {
-            throw CommandError("syntax error, LIMIT cannot be used without specifying a trimming strategy")
+            throw RedisError("syntax error, LIMIT cannot be used without specifying a trimming strategy")
         }
         if trimming.limit != nil, !trimming.isApproximate {
-            throw CommandError("syntax error, LIMIT cannot be used without the special ~ option")
+            throw RedisError("syntax error, LIMIT cannot be used without the special ~ option")
         }
         return isGiven ? trimming : nil
     }
@@ -170,7 +171,7 @@ extension Keyspace {
     private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: Trimming) -> Int {
         var excess = 0
         if let count = trimming.count { excess = max(object.count - count, 0) }
-        if let least = trimming.least { excess = object.place(of: least) }
+        if let least = trimming.least { excess = object.position(of: least) }
         if trimming.isApproximate {
             let limit = trimming.limit ?? 100 * streamNodeEntries
             if limit > 0 { excess = min(excess, limit) }
@@ -189,9 +190,9 @@ extension Keyspace {
         settings.streamNodeEntries == 0 ? 100 : min(settings.streamNodeEntries, 10_000)
     }
 
-    mutating func trimStream() throws(CommandError) {
-        var place = 2
-        guard let trimming = try trimming(&place), place == arguments.count else { throw .syntax }
+    mutating func trimStream() throws(RedisError) {
+        var position = 2
+        guard let trimming = try trimming(&position), position == arguments.count else { throw .syntax }
         guard let (index, object) = try streamToChange(arguments[1]) else { return reply.integer(0) }
         let count = trim(arguments[1], object, trimming)
         if count > 0 {
@@ -229,14 +230,15 @@ extension Keyspace {
         }
     }
 
-    mutating func deleteEntries() throws(CommandError) {
+    mutating func deleteEntries() throws(RedisError) {
         guard let (index, object) = try streamToChange(arguments[1]) else { return reply.integer(0) }
         var ids: [EntryID] = []
-        for place in 2..<arguments.count { ids.append(try Keyspace.streamID(arguments[place], sequence: 0)) }
+        for index in 2..<arguments.count { ids.append(try Keyspace.streamID(arguments[index], sequence: 0)) }
         var (count, highest) = (0, EntryID.least)
         for id in ids where object.contains(id) {
             removeEntry(id, of: arguments[1], object)
-            (count, highest) = (count + 1, max(highest, id))
+            count = count + 1
+            highest = max(highest, id)
         }
         if count > 0 {
             noteRemovals(count, of: arguments[1], object, deleted: highest)
@@ -246,19 +248,19 @@ extension Keyspace {
         reply.integer(count)
     }
 
-    mutating func setStreamID() throws(CommandError) {
-        func smaller(_ what: String, _ than: String) -> CommandError {
-            CommandError("The \(what) specified in XSETID is smaller than the \(than)")
+    mutating func setStreamID() throws(RedisError) {
+        func smaller(_ what: String, _ than: String) -> RedisError {
+            RedisError("The \(what) specified in XSETID is smaller than the \(than)")
         }
         let id = try Keyspace.streamID(arguments[2], sequence: 0)
         var (added, deleted): (Int64?, EntryID) = (nil, .least)
-        for place in stride(from: 3, to: arguments.count, by: 2) {
-            guard place + 1 < arguments.count else { throw .syntax }
-            if arguments[place].isWord("entriesadded") {
-                added = try integer(place + 1)
-                guard added ?? 0 >= 0 else { throw CommandError("entries_added must be positive") }
-            } else if arguments[place].isWord("maxdeletedid") {
-                deleted = try Keyspace.streamID(arguments[place + 1], sequence: 0)
+        for index in stride(from: 3, to: arguments.count, by: 2) {
+            guard index + 1 < arguments.count else { throw .syntax }
+            if arguments[index].isWord("entriesadded") {
+                added = try integer(index + 1)
+                guard added ?? 0 >= 0 else { throw RedisError("entries_added must be positive") }
+            } else if arguments[index].isWord("maxdeletedid") {
+                deleted = try Keyspace.streamID(arguments[index + 1], sequence: 0)
                 guard id >= deleted else { throw smaller("ID", "provided max_deleted_entry_id") }
             } else {
                 throw .syntax
@@ -283,27 +285,27 @@ extension Keyspace {
 
     // MARK: Reading
 
-    mutating func countEntries() throws(CommandError) {
+    mutating func countEntries() throws(RedisError) {
         reply.integer(try streamToRead(arguments[1])?.count ?? 0)
     }
 
-    mutating func entries(reversed: Bool) throws(CommandError) {
+    mutating func entries(reversed: Bool) throws(RedisError) {
         let start = try bound(reversed ? 3 : 2, isStart: true)
         let end = try bound(reversed ? 2 : 3, isStart: false)
         var most = Int.max
-        for place in stride(from: 4, to: arguments.count, by: 2) {
-            guard place + 1 < arguments.count, arguments[place].isWord("count") else { throw .syntax }
-            most = Int(max(try integer(place + 1), 0))
+        for index in stride(from: 4, to: arguments.count, by: 2) {
+            guard index + 1 < arguments.count, arguments[index].isWord("count") else { throw .syntax }
+            most = Int(max(try integer(index + 1), 0))
         }
         guard let object = try streamToRead(arguments[1]) else { return reply.emptyArray() }
         if most == 0 { return reply.nullArray() }
         guard start <= end else { return reply.emptyArray() }
-        let first = object.place(of: start)
-        let past = end.next.map { object.place(of: $0) } ?? object.count
-        let places =
+        let first = object.position(of: start)
+        let past = end.next.map { object.position(of: $0) } ?? object.count
+        let positions =
             reversed ? Array((first..<past).suffix(most).reversed()) : Array((first..<past).prefix(most))
-        reply.array(places.count)
-        for place in places { write(object[place]) }
+        reply.array(positions.count)
+        for position in positions { write(object[position]) }
     }
 
     mutating func write(_ entry: StreamObject.Entry) {
@@ -314,15 +316,15 @@ extension Keyspace {
     }
 
     /// An end of XRANGE: an id, one that is left out, or one of the two ends of all.
-    func bound(_ place: Int, isStart: Bool) throws(CommandError) -> EntryID {
-        let text = arguments[place]
+    func bound(_ index: Int, isStart: Bool) throws(RedisError) -> EntryID {
+        let text = arguments[index]
         guard text.first == UInt8(ascii: "(") else {
             return try Keyspace.streamID(text, sequence: isStart ? 0 : .max, knowsEnds: true)
         }
         let id = try Keyspace.streamID(
             ByteString(Array(text.bytes.dropFirst())), sequence: isStart ? 0 : .max)
         guard let inner = isStart ? id.next : id.previous else {
-            throw CommandError("invalid \(isStart ? "start" : "end") ID for the interval")
+            throw RedisError("invalid \(isStart ? "start" : "end") ID for the interval")
         }
         return inner
     }
@@ -332,7 +334,7 @@ extension Keyspace {
     /// `ms-seq`; `ms` alone has the sequence given here, and `-` and `+` are the ends of all where they may be.
     static func streamID(
         _ text: ByteString, sequence: UInt64, knowsEnds: Bool = false
-    ) throws(CommandError) -> EntryID {
+    ) throws(RedisError) -> EntryID {
         let bytes = text.bytes
         if bytes == [UInt8(ascii: "-")], knowsEnds { return .least }
         if bytes == [UInt8(ascii: "+")], knowsEnds { return .greatest }
@@ -358,6 +360,6 @@ extension Keyspace {
     }
 }
 
-extension CommandError {
-    fileprivate static let streamID = CommandError("Invalid stream ID specified as stream command argument")
+extension RedisError {
+    fileprivate static let streamID = RedisError("Invalid stream ID specified as stream command argument")
 }

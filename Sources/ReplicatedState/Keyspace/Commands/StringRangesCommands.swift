@@ -1,8 +1,9 @@
 // Strings as bytes: APPEND, GETRANGE, SETRANGE, STRLEN, LCS (t_string.c).
 
 extension Keyspace {
-    mutating func append() throws(CommandError) {
-        let (key, more) = (arguments[1], arguments[2])
+    mutating func append() throws(RedisError) {
+        let key = arguments[1]
+        let more = arguments[2]
         guard let index = find(key) else {
             add(key, Value(string: more))
             record(.editString(stored(key), more))
@@ -17,10 +18,11 @@ extension Keyspace {
         reply.integer(whole.count)
     }
 
-    mutating func setRange() throws(CommandError) {
+    mutating func setRange() throws(RedisError) {
         let offset = try integer(2)
-        guard offset >= 0 else { throw CommandError("offset is out of range") }
-        let (key, piece) = (arguments[1], arguments[3])
+        guard offset >= 0 else { throw RedisError("offset is out of range") }
+        let key = arguments[1]
+        let piece = arguments[3]
         let existing = find(key)
         var length = 0
         if let existing {
@@ -56,14 +58,15 @@ extension Keyspace {
         return whole
     }
 
-    mutating func length() throws(CommandError) {
+    mutating func length() throws(RedisError) {
         guard let index = findToRead(arguments[1]) else { return reply.integer(0) }
         guard let length = value(at: index).stringCount else { throw .wrongType }
         reply.integer(length)
     }
 
-    mutating func getRange() throws(CommandError) {
-        let (start, end) = (try integer(2), try integer(3))
+    mutating func getRange() throws(RedisError) {
+        let start = try integer(2)
+        let end = try integer(3)
         guard let string = try stringToRead(arguments[1]) else { return reply.bulk(ByteString.empty) }
         if start < 0, end < 0, start > end { return reply.bulk(ByteString.empty) }
         let count = Int64(string.count)
@@ -75,36 +78,40 @@ extension Keyspace {
         }
     }
 
-    mutating func longestCommonSubsequence() throws(CommandError) {
+    mutating func longestCommonSubsequence() throws(RedisError) {
         let values = (valueToRead(arguments[1]), valueToRead(arguments[2]))
-        let notStrings = CommandError("The specified keys must contain string values")
+        let notStrings = RedisError("The specified keys must contain string values")
         if let value = values.0, value.kind != .string { throw notStrings }
         if let value = values.1, value.kind != .string { throw notStrings }
-        var (wantsLength, wantsRanges, wantsLengths, least) = (false, false, false, 0)
-        var place = 3
-        while place < arguments.count {
-            let word = arguments[place]
+        var wantsLength = false
+        var wantsRanges = false
+        var wantsLengths = false
+        var least = 0
+        var position = 3
+        while position < arguments.count {
+            let word = arguments[position]
             if word.isWord("idx") {
                 wantsRanges = true
             } else if word.isWord("len") {
                 wantsLength = true
             } else if word.isWord("withmatchlen") {
                 wantsLengths = true
-            } else if word.isWord("minmatchlen"), place + 1 < arguments.count {
-                least = Int(max(try integer(place + 1), 0))
-                place += 1
+            } else if word.isWord("minmatchlen"), position + 1 < arguments.count {
+                least = Int(max(try integer(position + 1), 0))
+                position += 1
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         if wantsLength, wantsRanges {
-            throw CommandError("If you want both the length and indexes, please just use IDX.")
+            throw RedisError("If you want both the length and indexes, please just use IDX.")
         }
-        let (a, b) = (values.0?.string?.bytes ?? [], values.1?.string?.bytes ?? [])
+        let a = values.0?.string?.bytes ?? []
+        let b = values.1?.string?.bytes ?? []
         let (cells, over) = (a.count + 1).multipliedReportingOverflow(by: (b.count + 1) * 4)
         guard !over, cells <= settings.stringBytesMaximum else {
-            throw CommandError(
+            throw RedisError(
                 "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
         }
         let common = CommonSubsequence(a, b)
@@ -146,7 +153,8 @@ private struct CommonSubsequence {
     private var lengths: [UInt32]
 
     init(_ a: [UInt8], _ b: [UInt8]) {
-        (self.a, self.b) = (a, b)
+        self.a = a
+        self.b = b
         let width = b.count + 1
         lengths = [UInt32](repeating: 0, count: (a.count + 1) * width)
         for (i, x) in a.enumerated() {
@@ -171,7 +179,8 @@ private struct CommonSubsequence {
 
     /// From the end to the beginning, as Redis does it: where several are longest the choice shows.
     func walk() -> (bytes: [UInt8], ranges: [Range]) {
-        var (i, j) = (a.count, b.count)
+        var i = a.count
+        var j = b.count
         var bytes: [UInt8] = []
         var ranges: [Range] = []
         var open: Range?

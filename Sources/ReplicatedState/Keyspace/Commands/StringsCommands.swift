@@ -3,12 +3,12 @@
 import Primitives
 
 extension Keyspace {
-    mutating func get() throws(CommandError) {
+    mutating func get() throws(RedisError) {
         guard let index = findToRead(arguments[1]) else { return reply.null() }
         try write(stringAt: index)
     }
 
-    private mutating func write(stringAt index: Int) throws(CommandError) {
+    private mutating func write(stringAt index: Int) throws(RedisError) {
         switch databases[selected].items[index].value.value {
         case .integer(let number): reply.bulk(integer: number)
         case .text(let text), .raw(let text): reply.bulk(text)
@@ -16,10 +16,11 @@ extension Keyspace {
         }
     }
 
-    mutating func set() throws(CommandError) {
+    mutating func set() throws(RedisError) {
         if arguments.count == 3 {
             // Taken out and not copied, so that no reference is counted.
-            var (key, value) = (ByteString.empty, ByteString.empty)
+            var key = ByteString.empty
+            var value = ByteString.empty
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
             store(value, under: key, at: find(key))
@@ -62,7 +63,7 @@ extension Keyspace {
         guard let existing else {
             record(.setString(stored(key), bytes))
             let index = add(key, Value(string: bytes))
-            noteMutationPlace(index)
+            noteMutationPosition(index)
             notify(.string, "set", key)
             return index
         }
@@ -77,31 +78,31 @@ extension Keyspace {
             noteReady(key)
         }
         record(.setString(stored, bytes))
-        noteMutationPlace(existing)
+        noteMutationPosition(existing)
         changed(key)
         notify(.string, "set", key)
         if old.expiry != Item.never {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
             } else if old.otherKind != nil {
-                // What replicas delete has no expiry any more: it is set anew where it stays.
+                // What replicas delete has no expiry any more: it is set again where it stays.
                 record(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
         }
         return existing
     }
 
-    private mutating func noteMutationPlace(_ index: Int) {
-        if mutationPlaces.count &+ 1 == mutations.count { mutationPlaces.append(index) }
+    private mutating func noteMutationPosition(_ index: Int) {
+        if mutationPositions.count &+ 1 == mutations.count { mutationPositions.append(index) }
     }
 
-    mutating func setNew() throws(CommandError) {
+    mutating func setNew() throws(RedisError) {
         guard find(arguments[1]) == nil else { return reply.integer(0) }
         store(arguments[2], under: arguments[1], at: nil)
         reply.integer(1)
     }
 
-    mutating func setWithExpiry(milliseconds: Bool) throws(CommandError) {
+    mutating func setWithExpiry(milliseconds: Bool) throws(RedisError) {
         let options = SetOptions(amount: arguments[2], isMilliseconds: milliseconds)
         let expiry = try options.expiry(at: now, for: commandName)
         let index = store(arguments[3], under: arguments[1], at: find(arguments[1]))
@@ -112,20 +113,20 @@ extension Keyspace {
         reply.ok()
     }
 
-    mutating func getAndSet() throws(CommandError) {
+    mutating func getAndSet() throws(RedisError) {
         let index = findToRead(arguments[1])
         if let index { try write(stringAt: index) } else { reply.null() }
         store(arguments[2], under: arguments[1], at: index)
     }
 
-    mutating func getAndDelete() throws(CommandError) {
+    mutating func getAndDelete() throws(RedisError) {
         guard let index = findToRead(arguments[1]) else { return reply.null() }
         try write(stringAt: index)
         remove(arguments[1], at: index, as: .delete(stored(arguments[1])))
         notify(.generic, "del", arguments[1])
     }
 
-    mutating func getAndExpire() throws(CommandError) {
+    mutating func getAndExpire() throws(RedisError) {
         let options = try setOptions(from: 2, isGet: true)
         guard let index = findToRead(arguments[1]) else { return reply.null() }
         guard value(at: index).kind == .string else { throw .wrongType }
@@ -151,25 +152,25 @@ extension Keyspace {
 
     mutating func getMany() {
         reply.array(arguments.count - 1)
-        for place in 1..<arguments.count { write(valueToRead(arguments[place])) }
+        for index in 1..<arguments.count { write(valueToRead(arguments[index])) }
     }
 
-    mutating func setMany(onlyNew: Bool) throws(CommandError) {
+    mutating func setMany(onlyNew: Bool) throws(RedisError) {
         guard arguments.count % 2 == 1 else { throw .arity(commandName) }
         if onlyNew {
-            for place in stride(from: 1, to: arguments.count, by: 2) where find(arguments[place]) != nil {
+            for index in stride(from: 1, to: arguments.count, by: 2) where find(arguments[index]) != nil {
                 return reply.integer(0)
             }
         }
-        for place in stride(from: 1, to: arguments.count, by: 2) {
-            store(arguments[place + 1], under: arguments[place], at: find(arguments[place]))
+        for index in stride(from: 1, to: arguments.count, by: 2) {
+            store(arguments[index + 1], under: arguments[index], at: find(arguments[index]))
         }
         if onlyNew { reply.integer(1) } else { reply.ok() }
     }
 
     // MARK: Numbers
 
-    mutating func increase(by amount: Int64) throws(CommandError) {
+    mutating func increase(by amount: Int64) throws(RedisError) {
         let key = arguments[1]
         let index = find(key)
         var old: Int64 = 0
@@ -186,13 +187,13 @@ extension Keyspace {
         reply.integer(sum)
     }
 
-    mutating func increaseByArgument(isNegative: Bool) throws(CommandError) {
+    mutating func increaseByArgument(isNegative: Bool) throws(RedisError) {
         let amount = try integer(2)
-        if isNegative, amount == .min { throw CommandError("decrement would overflow") }
+        if isNegative, amount == .min { throw RedisError("decrement would overflow") }
         try increase(by: isNegative ? -amount : amount)
     }
 
-    mutating func increaseByFloat() throws(CommandError) {
+    mutating func increaseByFloat() throws(RedisError) {
         let key = arguments[1]
         let index = find(key)
         var old = ExtendedDouble.zero
@@ -251,7 +252,7 @@ struct SetOptions {
     var isAbsolute = false
 
     /// The time that the options name, in milliseconds since 1970.
-    func expiry(at now: Int64, for command: String) throws(CommandError) -> Int64? {
+    func expiry(at now: Int64, for command: String) throws(RedisError) -> Int64? {
         guard let amount else { return nil }
         guard var time = amount.integer else { throw .notInteger }
         guard time > 0 else { throw .expireTime(command) }
@@ -268,12 +269,12 @@ struct SetOptions {
 }
 
 extension Keyspace {
-    func setOptions(from start: Int, isGet: Bool) throws(CommandError) -> SetOptions {
+    func setOptions(from start: Int, isGet: Bool) throws(RedisError) -> SetOptions {
         var options = SetOptions()
-        var place = start
-        while place < arguments.count {
-            let word = arguments[place]
-            let next = place + 1 < arguments.count ? arguments[place + 1] : nil
+        var position = start
+        while position < arguments.count {
+            let word = arguments[position]
+            let next = position + 1 < arguments.count ? arguments[position + 1] : nil
             if !isGet, word.isWord("nx"), !options.onlyExisting {
                 options.onlyNew = true
             } else if !isGet, word.isWord("xx"), !options.onlyNew {
@@ -287,11 +288,11 @@ extension Keyspace {
             } else if let next, let unit = SetOptions.unit(word), options.takes(unit) {
                 (options.isMilliseconds, options.isAbsolute) = unit
                 options.amount = next
-                place += 1
+                position += 1
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         return options
     }

@@ -57,7 +57,7 @@ extension StateServer {
         // A request of the last user may be under way when that user is removed.
         if !administration.users.isEmpty { administration.hasHadUsers = true }
         isGuarded = isMonitored || administration.hasHadUsers || administration.pause != nil
-        observedSpan = isMonitored ? 0 : min(slowSpan, latencySpan)
+        observedDuration = isMonitored ? 0 : min(slowDuration, latencyDuration)
         let look = administration.nextIdleLook ?? now.monotonic
         administration.nextIdleLook = setting("timeout") > 0 ? look : nil
         alarm = .earlier(administration.pause?.end, administration.nextIdleLook)
@@ -68,9 +68,9 @@ extension StateServer {
         if let pause = administration.pause, pause.end <= now.monotonic { endPause() }
         if let look = administration.nextIdleLook, look <= now.monotonic {
             administration.nextIdleLook = now.monotonic + .seconds(1)
-            let patience = MonotonicTime.Span.seconds(UInt64(setting("timeout")))
+            let timeout = MonotonicTime.Duration.seconds(UInt64(setting("timeout")))
             for id in clients.keys.sorted() {
-                guard let client = clients[id], now.monotonic - client.lastUse.monotonic > patience,
+                guard let client = clients[id], now.monotonic - client.lastUse.monotonic > timeout,
                     client.blocked == nil, client.subscriptions == 0, !client.isMonitor, !client.isStalled,
                     client.isHungry
                 else { continue }

@@ -52,7 +52,9 @@ package struct GroupCalls: Hashable, Sendable {
     }
 
     init(version: UInt8, database: Int, calls: [Call] = []) {
-        (self.version, self.database, self.calls) = (version, database, calls)
+        self.version = version
+        self.database = database
+        self.calls = calls
     }
 }
 
@@ -62,7 +64,7 @@ package struct GroupAnswer: Hashable, Sendable {
     package struct Waiting: Hashable, Sendable {
         var keys: [ByteString]
         var kind: Value.Kind
-        /// Milliseconds; 0: for ever.
+        /// Milliseconds; 0: no limit.
         var timeout: Int64
     }
 
@@ -101,7 +103,10 @@ package struct GroupAnswer: Hashable, Sendable {
         waiting = Waiting(keys: keys, kind: kind, timeout: Int64(clamping: timeout))
     }
 
-    init(database: Int, replies: [[UInt8]]) { (self.database, self.replies) = (database, replies) }
+    init(database: Int, replies: [[UInt8]]) {
+        self.database = database
+        self.replies = replies
+    }
 }
 
 extension CompactWriter {

@@ -6,31 +6,31 @@ struct ScriptHeader {
     var writesNothing = false
     var runsWithoutMemory = false
 
-    init(_ script: ByteString) throws(CommandError) {
+    init(_ script: ByteString) throws(RedisError) {
         guard script.starts(with: Array("#!".utf8)) else { return }
         guard let end = script.bytes.firstIndex(of: UInt8(ascii: "\n")) else {
-            throw CommandError("Invalid script shebang")
+            throw RedisError("Invalid script shebang")
         }
         let words = script.bytes[..<end].split { $0 <= UInt8(ascii: " ") }.map { ByteString(Array($0)) }
         guard words[0] == ByteString("#!lua") else {
-            throw CommandError("Unexpected engine in script shebang: ", words[0])
+            throw RedisError("Unexpected engine in script shebang: ", words[0])
         }
         isAbsent = false
         for word in words.dropFirst() {
             guard word.starts(with: Array("flags=".utf8)) else {
-                throw CommandError("Unknown lua shebang option: ", word)
+                throw RedisError("Unknown lua shebang option: ", word)
             }
             try take(flags: word.bytes.dropFirst(6))
         }
     }
 
     /// Of a function.
-    init(flags: ArraySlice<UInt8>) throws(CommandError) {
+    init(flags: ArraySlice<UInt8>) throws(RedisError) {
         isAbsent = false
         try take(flags: flags)
     }
 
-    private mutating func take(flags: ArraySlice<UInt8>) throws(CommandError) {
+    private mutating func take(flags: ArraySlice<UInt8>) throws(RedisError) {
         guard !flags.isEmpty else { return }
         for flag in flags.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false) {
             switch String(decoding: flag, as: UTF8.self) {
@@ -38,7 +38,7 @@ struct ScriptHeader {
             case "allow-oom": runsWithoutMemory = true
             // There is neither a cluster nor a replica that waits for its master.
             case "allow-stale", "no-cluster", "allow-cross-slot-keys": break
-            default: throw CommandError("Unexpected flag in script shebang: ", ByteString(Array(flag)))
+            default: throw RedisError("Unexpected flag in script shebang: ", ByteString(Array(flag)))
             }
         }
     }

@@ -17,44 +17,46 @@ struct ScriptLibrary {
     /// Nil: the words are no library.
     init?(_ name: ByteString, stored words: [ByteString]) {
         guard words.count % 3 == 1 else { return nil }
-        (self.name, self.words) = (name, words)
-        for place in stride(from: 1, to: words.count, by: 3) {
-            let (text, flags) = (words[place + 1].bytes, words[place + 2].bytes)
+        self.name = name
+        self.words = words
+        for index in stride(from: 1, to: words.count, by: 3) {
+            let text = words[index + 1].bytes
+            let flags = words[index + 2].bytes
             guard let header = try? ScriptHeader(flags: flags[...]) else { return nil }
             functions.append(
                 Function(
-                    name: words[place], description: text.isEmpty ? nil : ByteString(Array(text.dropFirst())),
+                    name: words[index], description: text.isEmpty ? nil : ByteString(Array(text.dropFirst())),
                     flags: flags.split(separator: UInt8(ascii: ",")).map { ByteString(Array($0)) },
                     header: header))
         }
     }
 
     /// The name in a library's first line: `#!lua name=mine`.
-    static func name(of code: ByteString) throws(CommandError) -> ByteString {
-        guard code.starts(with: "#!".utf8) else { throw CommandError("Missing library metadata") }
-        guard let end = code.bytes.firstIndex(of: 10) else { throw CommandError("Invalid library metadata") }
+    static func name(of code: ByteString) throws(RedisError) -> ByteString {
+        guard code.starts(with: "#!".utf8) else { throw RedisError("Missing library metadata") }
+        guard let end = code.bytes.firstIndex(of: 10) else { throw RedisError("Invalid library metadata") }
         let words = code.bytes[..<end].split { $0 == 32 || 9...13 ~= $0 }
         var name: [UInt8]?
         for word in words.dropFirst() {
             guard ByteString(Array(word.prefix(5))).isWord("name=") else {
-                throw CommandError("Invalid metadata value given: ", ByteString(Array(word)))
+                throw RedisError("Invalid metadata value given: ", ByteString(Array(word)))
             }
             guard name == nil else {
-                throw CommandError("Invalid metadata value, name argument was given multiple times")
+                throw RedisError("Invalid metadata value, name argument was given multiple times")
             }
             let value = word.dropFirst(5)
             let isQuoted =
                 value.count > 1 && value.first == value.last && (value.first == 34 || value.first == 39)
             name = Array(isQuoted ? value.dropFirst().dropLast() : value)
         }
-        guard let name else { throw CommandError("Library name was not given") }
+        guard let name else { throw RedisError("Library name was not given") }
         guard !name.isEmpty, name.allSatisfy({ 48...57 ~= $0 || 97...122 ~= $0 | 32 || $0 == 95 }) else {
-            throw CommandError(
+            throw RedisError(
                 "Library names can only contain letters, numbers, or underscores(_) and must be at least one "
                     + "character long")
         }
         let engine = ByteString(Array(words[0].dropFirst(2)))
-        guard engine.isWord("lua") else { throw CommandError("Engine '", engine, "' not found") }
+        guard engine.isWord("lua") else { throw RedisError("Engine '", engine, "' not found") }
         return ByteString(name)
     }
 }

@@ -41,7 +41,7 @@ final class StateClient {
     var noEvict = false
     var replies = Replies.all
     /// nil: none has run yet.
-    var lastCommand: Command?
+    var lastCommand: RedisCommand?
 
     // MARK: What the group decides; see StateServer+Group.swift
 
@@ -51,7 +51,7 @@ final class StateClient {
     /// None of its requests is read until those are answered.
     var isStalled = false
     /// When a command that waits, and is asked again, gives up.
-    var patience: MonotonicTime?
+    var waitDeadline: MonotonicTime?
     /// Up to which entry of the group's log its output has seen the state; in an eventual state, which large batch.
     var seen: UInt64 = 0
 
@@ -82,7 +82,7 @@ final class StateClient {
     }
 
     struct Transaction {
-        var calls: [(command: Command, arguments: ContiguousArray<ByteString>)] = []
+        var calls: [(command: RedisCommand, arguments: ContiguousArray<ByteString>)] = []
         var bytes = 0
         /// A call was refused: EXEC will be too.
         var hasFailed = false
@@ -95,8 +95,11 @@ final class StateClient {
     }
 
     init(id: ClientID, address: String, localAddress: String, now: Now, isAuthenticated: Bool) {
-        (self.id, self.address, self.localAddress) = (id, address, localAddress)
-        (opened, lastUse) = (now, now)
+        self.id = id
+        self.address = address
+        self.localAddress = localAddress
+        opened = now
+        lastUse = now
         self.isAuthenticated = isAuthenticated
     }
 

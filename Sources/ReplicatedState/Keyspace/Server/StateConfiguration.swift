@@ -5,7 +5,7 @@ package struct StateConfiguration: Sendable {
     package enum Consistency: String, Sendable {
         case none, eventual, strong
 
-        var mode: Command.Modes {
+        var mode: RedisCommand.Modes {
             switch self {
             case .none: .none
             case .eventual: .eventual

@@ -3,16 +3,16 @@
 extension StateServer {
     // MARK: Clusters (cluster.c)
 
-    mutating func refuseCluster() throws(CommandError) {
-        throw CommandError("This instance has cluster support disabled")
+    mutating func refuseCluster() throws(RedisError) {
+        throw RedisError("This instance has cluster support disabled")
     }
 
     // MARK: A master, an allocator's statistics
 
     /// REPLICAOF NO ONE asks for what is so already.
-    mutating func replicate() throws(CommandError) {
+    mutating func replicate() throws(RedisError) {
         guard keyspace.arguments[1].isWord("no"), keyspace.arguments[2].isWord("one") else {
-            throw CommandError("this server follows no master: its replicas are the workload's instances")
+            throw RedisError("this server follows no master: its replicas are the workload's instances")
         }
         keyspace.reply.ok()
     }
@@ -23,8 +23,8 @@ extension StateServer {
 
     // MARK: A configuration file, modules
 
-    mutating func rewriteSettings() throws(CommandError) {
-        throw CommandError("The server is running without a config file")
+    mutating func rewriteSettings() throws(RedisError) {
+        throw RedisError("The server is running without a config file")
     }
 
     mutating func listModules() { keyspace.reply.emptyArray() }

@@ -27,7 +27,7 @@ final class CommandJob: BackgroundJob, @unchecked Sendable {
 
     override func run() {
         guard case .data(let body)? = scratch.command?.run else { return }
-        do throws(CommandError) { try body(&scratch) } catch { scratch.reply.error(error.text) }
+        do throws(RedisError) { try body(&scratch) } catch { scratch.reply.error(error.text) }
         for mutation in scratch.mutations {
             if let key = mutation.key, changed.last != key, !changed.contains(key) { changed.append(key) }
         }
@@ -44,7 +44,7 @@ extension StateServer {
         return command.name == "exec" && transaction.calls.contains { isLocked($0.command, $0.arguments) }
     }
 
-    private func isLocked(_ command: Command, _ arguments: ContiguousArray<ByteString>) -> Bool {
+    private func isLocked(_ command: RedisCommand, _ arguments: ContiguousArray<ByteString>) -> Bool {
         let flags = command.flags
         // RANDOMKEY goes on until it has removed the keys that have expired.
         let mayTouchAny =
@@ -106,9 +106,13 @@ extension StateServer {
         guard !keyspace.large.locksKeys else { return lockOut(client) }
         let keys = command.allKeys(in: keyspace.arguments)
         var scratch = Keyspace(seed: keyspace.dice.next())
-        (scratch.settings, scratch.selected) = (keyspace.settings, keyspace.selected)
-        (scratch.now, scratch.ends, scratch.mutationBytesMaximum) = (keyspace.now, keyspace.ends, .max)
-        (scratch.arguments, scratch.command) = (keyspace.arguments, command)
+        scratch.settings = keyspace.settings
+        scratch.selected = keyspace.selected
+        scratch.now = keyspace.now
+        scratch.ends = keyspace.ends
+        scratch.mutationBytesMaximum = .max
+        scratch.arguments = keyspace.arguments
+        scratch.command = command
         (scratch.reply.version, scratch.reply.bytesMaximum) = (client.version, keyspace.reply.bytesMaximum)
         for key in keys {
             guard let index = keyspace.find(key), scratch.find(key) == nil else { continue }
@@ -126,7 +130,8 @@ extension StateServer {
     mutating func finishJob(now: Now) {
         guard let job = background.command, job.isDone, !keyspace.large.holdsWriters else { return }
         setTime(now)
-        (background.command, keyspace.large.commandLock) = (nil, nil)
+        background.command = nil
+        keyspace.large.commandLock = nil
         keyspace.large.free(job)
         let client = clients[job.client] ?? nobody
         enter(client)
@@ -145,7 +150,8 @@ extension StateServer {
             keyspace.reply.bytes += job.scratch.reply.bytes
         }
         if job.scratch.reply.isTooLong { refuseReply(from: start) }
-        (client.isStalled, client.seen) = (false, keyspace.large.batch)
+        client.isStalled = false
+        client.seen = keyspace.large.batch
         if keyspace.isTracked, let command = job.scratch.command { track(command) }
         disturb()
         serveReady()
@@ -195,12 +201,12 @@ extension Keyspace {
     }
 }
 
-extension Command {
+extension RedisCommand {
     /// The keys of a call; empty where it has none, or they aren't known before it runs.
     fileprivate func allKeys(in arguments: ContiguousArray<ByteString>) -> [ByteString] {
         if flags.contains(.movableKeys) || keys.first == 0 {
             guard !specs.contains("?") else { return [] }
-            return KeySpec.all(specs).flatMap { $0.places(in: arguments) ?? [] }.map { arguments[$0] }
+            return KeySpec.all(specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
         }
         let last = keys.last < 0 ? arguments.count + keys.last : min(keys.last, arguments.count - 1)
         return stride(from: keys.first, through: last, by: max(keys.step, 1)).map { arguments[$0] }

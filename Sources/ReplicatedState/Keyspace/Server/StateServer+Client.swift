@@ -7,16 +7,17 @@ extension StateServer {
         if current.name.count > 0 { keyspace.reply.bulk(current.name) } else { keyspace.reply.null() }
     }
 
-    mutating func setClientName() throws(CommandError) {
+    mutating func setClientName() throws(RedisError) {
         try setName(keyspace.arguments[2])
         keyspace.reply.ok()
     }
 
     /// Of Redis 7.2, since every client library of today says it first.
-    mutating func setClientInfo() throws(CommandError) {
-        let (option, value) = (keyspace.arguments[2], keyspace.arguments[3])
+    mutating func setClientInfo() throws(RedisError) {
+        let option = keyspace.arguments[2]
+        let value = keyspace.arguments[3]
         guard StateServer.isPlain(value) else {
-            throw CommandError(
+            throw RedisError(
                 "", option.lowercased, " cannot contain spaces, newlines or special characters.")
         }
         if option.isWord("lib-name") {
@@ -24,7 +25,7 @@ extension StateServer {
         } else if option.isWord("lib-ver") {
             current.libraryVersion = value
         } else {
-            throw CommandError("Unrecognized option '", option, "'")
+            throw RedisError("Unrecognized option '", option, "'")
         }
         keyspace.reply.ok()
     }
@@ -33,7 +34,7 @@ extension StateServer {
         keyspace.reply.verbatim(Array((description(of: current) + "\n").utf8))
     }
 
-    mutating func listClients() throws(CommandError) {
+    mutating func listClients() throws(RedisError) {
         let arguments = keyspace.arguments
         var chosen = clients.keys.sorted()
         if arguments.count == 4, arguments[2].isWord("type") {
@@ -41,8 +42,8 @@ extension StateServer {
             chosen = chosen.filter { clients[$0].map(kind) ?? false }
         } else if arguments.count > 3, arguments[2].isWord("id") {
             chosen = []
-            for place in 3..<arguments.count {
-                guard let number = arguments[place].integer else { throw CommandError("Invalid client ID") }
+            for index in 3..<arguments.count {
+                guard let number = arguments[index].integer else { throw RedisError("Invalid client ID") }
                 if number > 0 { chosen.append(ClientID(UInt64(number))) }
             }
         } else if arguments.count != 2 {
@@ -63,14 +64,14 @@ extension StateServer {
         return client.description(now: now, unread: parser.pendingBytes + request.bytes.count)
     }
 
-    private func clientKind(_ word: ByteString) throws(CommandError) -> (StateClient) -> Bool {
+    private func clientKind(_ word: ByteString) throws(RedisError) -> (StateClient) -> Bool {
         if word.isWord("normal") { return { $0.subscriptions == 0 } }
         if word.isWord("pubsub") { return { $0.subscriptions > 0 } }
         if word.isWord("master") || word.isWord("replica") || word.isWord("slave") { return { _ in false } }
-        throw CommandError("Unknown client type '", word, "'")
+        throw RedisError("Unknown client type '", word, "'")
     }
 
-    mutating func setClientReplies() throws(CommandError) {
+    mutating func setClientReplies() throws(RedisError) {
         let word = keyspace.arguments[2]
         if word.isWord("on") {
             current.replies = .all
@@ -84,24 +85,24 @@ extension StateServer {
         }
     }
 
-    mutating func setClientEviction() throws(CommandError) {
+    mutating func setClientEviction() throws(RedisError) {
         current.noEvict = try isOn(keyspace.arguments[2])
         keyspace.reply.ok()
     }
 
-    private func isOn(_ word: ByteString) throws(CommandError) -> Bool {
+    private func isOn(_ word: ByteString) throws(RedisError) -> Bool {
         if word.isWord("on") { return true }
         if word.isWord("off") { return false }
         throw .syntax
     }
 
-    mutating func unblockClient() throws(CommandError) {
+    mutating func unblockClient() throws(RedisError) {
         let arguments = keyspace.arguments
         var isError = false
         if arguments.count == 4 {
             isError = arguments[3].isWord("error")
             guard isError || arguments[3].isWord("timeout") else {
-                throw CommandError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+                throw RedisError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
             }
         } else if arguments.count > 4 {
             throw .syntax
@@ -144,7 +145,7 @@ extension StateServer {
         }
     }
 
-    mutating func killClients() throws(CommandError) {
+    mutating func killClients() throws(RedisError) {
         var filter = KillFilter()
         let isOld = keyspace.arguments.count == 3
         if isOld {
@@ -161,21 +162,22 @@ extension StateServer {
             if client === current { current.isClosing = true } else { closeSoon(client) }
         }
         guard isOld else { return keyspace.reply.integer(count) }
-        if count == 0 { throw CommandError("No such client") }
+        if count == 0 { throw RedisError("No such client") }
         keyspace.reply.ok()
     }
 
-    private func killFilter() throws(CommandError) -> KillFilter {
+    private func killFilter() throws(RedisError) -> KillFilter {
         var filter = KillFilter()
         let arguments = keyspace.arguments
         guard arguments.count > 3 else { throw .syntax }
-        var place = 2
-        while place < arguments.count {
-            guard place + 1 < arguments.count else { throw .syntax }
-            let (word, value) = (arguments[place], arguments[place + 1])
+        var position = 2
+        while position < arguments.count {
+            guard position + 1 < arguments.count else { throw .syntax }
+            let word = arguments[position]
+            let value = arguments[position + 1]
             if word.isWord("id") {
                 guard let number = value.integer, number >= 1 else {
-                    throw CommandError("client-id should be greater than 0")
+                    throw RedisError("client-id should be greater than 0")
                 }
                 filter.id = UInt64(number)
             } else if word.isWord("type") {
@@ -185,7 +187,7 @@ extension StateServer {
             } else if word.isWord("laddr") {
                 filter.localAddress = value
             } else if word.isWord("user") {
-                guard user(value) != nil else { throw CommandError("No such user '", value, "'") }
+                guard user(value) != nil else { throw RedisError("No such user '", value, "'") }
                 filter.user = value
             } else if word.isWord("skipme") {
                 guard value.isWord("yes") || value.isWord("no") else { throw .syntax }
@@ -193,7 +195,7 @@ extension StateServer {
             } else {
                 throw .syntax
             }
-            place += 2
+            position += 2
         }
         return filter
     }

@@ -17,7 +17,8 @@ extension StateServer {
         client.transaction = nil
         for channel in client.channels { removeSubscriber(client, from: channel, isPattern: false) }
         for pattern in client.patterns { removeSubscriber(client, from: pattern, isPattern: true) }
-        (client.channels, client.patterns) = ([], [])
+        client.channels = []
+        client.patterns = []
         clients[client.id] = nil
         unreadInput -= client.unreadInput
         client.unreadInput = 0

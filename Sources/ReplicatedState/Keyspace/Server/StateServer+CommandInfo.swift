@@ -19,11 +19,11 @@ extension StateServer {
         }
     }
 
-    private mutating func describe(_ command: Command) {
+    private mutating func describe(_ command: RedisCommand) {
         keyspace.reply.array(10)
         keyspace.reply.bulk(command.name)
         keyspace.reply.integer(command.arity)
-        let flags = Command.Flags.names.filter { command.flags.contains($0.0) }
+        let flags = RedisCommand.Flags.names.filter { command.flags.contains($0.0) }
         writeSet(flags.map(\.1), simple: true)
         keyspace.reply.integer(command.keys.first)
         keyspace.reply.integer(command.keys.last)
@@ -62,18 +62,18 @@ extension StateServer {
         keyspace.reply.bulk("begin_search")
         keyspace.reply.map(2)
         keyspace.reply.bulk("type")
-        let place = Int(spec.begin)
-        keyspace.reply.bulk(place == nil ? "unknown" : "index")
+        let position = Int(spec.begin)
+        keyspace.reply.bulk(position == nil ? "unknown" : "index")
         keyspace.reply.bulk("spec")
-        writeMap(place.map { [("index", $0)] } ?? [])
+        writeMap(position.map { [("index", $0)] } ?? [])
         keyspace.reply.bulk("find_keys")
         keyspace.reply.map(2)
         keyspace.reply.bulk("type")
         let isCounted = spec.find.first == "#"
         let numbers = spec.find.drop { $0 == "#" }.split(separator: ":").map { Int($0) ?? 0 }
-        keyspace.reply.bulk(place == nil ? "unknown" : isCounted ? "keynum" : "range")
+        keyspace.reply.bulk(position == nil ? "unknown" : isCounted ? "keynum" : "range")
         keyspace.reply.bulk("spec")
-        guard numbers.count == 3, place != nil else { return keyspace.reply.map(0) }
+        guard numbers.count == 3, position != nil else { return keyspace.reply.map(0) }
         if isCounted {
             writeMap([("keynumidx", numbers[0]), ("firstkey", numbers[1]), ("keystep", numbers[2])])
         } else {
@@ -90,7 +90,7 @@ extension StateServer {
         for command in chosen { document(command) }
     }
 
-    private mutating func document(_ command: Command) {
+    private mutating func document(_ command: RedisCommand) {
         keyspace.reply.bulk(command.name)
         keyspace.reply.map(command.subcommands.isEmpty ? 3 : 4)
         let fields = [
@@ -106,36 +106,36 @@ extension StateServer {
         for subcommand in command.subcommands { document(subcommand) }
     }
 
-    mutating func keysOfCommand(withFlags: Bool = false) throws(CommandError) {
+    mutating func keysOfCommand(withFlags: Bool = false) throws(RedisError) {
         let arguments = ContiguousArray(keyspace.arguments[2...])
         guard let command = table.command(arguments[0]) else {
-            throw CommandError("Invalid command specified")
+            throw RedisError("Invalid command specified")
         }
         let called = arguments.count > 1 ? command.subcommand(arguments[1]) ?? command : command
         let specs = KeySpec.all(called.specs)
-        guard !specs.isEmpty else { throw CommandError("The command has no key arguments") }
+        guard !specs.isEmpty else { throw RedisError("The command has no key arguments") }
         guard called.allowsCount(arguments.count) else {
-            throw CommandError("Invalid number of arguments specified for command")
+            throw RedisError("Invalid number of arguments specified for command")
         }
-        var places: [(place: Int, flags: [Substring])] = []
+        var positions: [(position: Int, flags: [Substring])] = []
         for spec in specs {
-            guard let found = spec.places(in: arguments) else {
-                throw CommandError("Invalid arguments specified for command")
+            guard let found = spec.positions(in: arguments) else {
+                throw RedisError("Invalid arguments specified for command")
             }
             let flags = spec.flags.contains("variable_flags") ? called.flags(of: arguments) : spec.flags
-            places += found.map { ($0, flags) }
+            positions += found.map { ($0, flags) }
         }
-        keyspace.reply.array(places.count)
-        for (place, flags) in places {
+        keyspace.reply.array(positions.count)
+        for (position, flags) in positions {
             if withFlags { keyspace.reply.array(2) }
-            keyspace.reply.bulk(arguments[place])
+            keyspace.reply.bulk(arguments[position])
             if withFlags { writeSet(flags.map(String.init), simple: true) }
         }
     }
 
     // MARK: LIST
 
-    mutating func listCommands() throws(CommandError) {
+    mutating func listCommands() throws(RedisError) {
         let arguments = keyspace.arguments
         var names = table.numbered.map(\.name)
         if arguments.count > 2 {
@@ -172,7 +172,7 @@ extension StateServer {
     }
 }
 
-extension Command {
+extension RedisCommand {
     /// What this call of SET or BITFIELD does with its key, which depends on its words.
     func flags(of arguments: ContiguousArray<ByteString>) -> [Substring] {
         let words = arguments.dropFirst(name == "set" ? 3 : 2)

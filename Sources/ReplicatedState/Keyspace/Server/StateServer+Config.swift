@@ -87,21 +87,21 @@ extension StateServer {
         }
     }
 
-    mutating func setSettings() throws(CommandError) {
+    mutating func setSettings() throws(RedisError) {
         let arguments = keyspace.arguments
         guard arguments.count % 2 == 0 else { throw .syntax }
         let before = (configuration, keyspace.settings)
-        do throws(CommandError) {
-            for place in stride(from: 2, to: arguments.count, by: 2) {
-                let name = arguments[place].lowercased
-                for earlier in stride(from: 2, to: place, by: 2) where arguments[earlier].lowercased == name {
+        do throws(RedisError) {
+            for index in stride(from: 2, to: arguments.count, by: 2) {
+                let name = arguments[index].lowercased
+                for earlier in stride(from: 2, to: index, by: 2) where arguments[earlier].lowercased == name {
                     throw refusal(name, " - duplicate parameter")
                 }
                 guard settings.contains(where: { ByteString($0.name) == name }) else {
-                    throw CommandError(
-                        "Unknown option or number of arguments for CONFIG SET - '", arguments[place], "'")
+                    throw RedisError(
+                        "Unknown option or number of arguments for CONFIG SET - '", arguments[index], "'")
                 }
-                try set(name.text, arguments[place + 1])
+                try set(name.text, arguments[index + 1])
             }
         } catch {
             (configuration, keyspace.settings) = before
@@ -112,11 +112,11 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    private func refusal(_ name: ByteString, _ reason: String = "") -> CommandError {
-        CommandError("CONFIG SET failed (possibly related to argument '", name, "')" + reason)
+    private func refusal(_ name: ByteString, _ reason: String = "") -> RedisError {
+        RedisError("CONFIG SET failed (possibly related to argument '", name, "')" + reason)
     }
 
-    private mutating func set(_ name: String, _ value: ByteString) throws(CommandError) {
+    private mutating func set(_ name: String, _ value: ByteString) throws(RedisError) {
         let label = ByteString(name)
         if let setting = Self.numbers.first(where: { $0.name == name }) {
             let isLength = name.hasPrefix("proto")
@@ -163,7 +163,7 @@ extension StateServer {
 
     private func number(
         _ value: ByteString, _ name: ByteString, least: Int, most: Int = Int.max
-    ) throws(CommandError) -> Int {
+    ) throws(RedisError) -> Int {
         guard let number = memoryValue(value) else {
             throw refusal(name, " - argument couldn't be parsed into an integer")
         }
@@ -173,7 +173,7 @@ extension StateServer {
         return number
     }
 
-    private func memory(_ value: ByteString, _ name: ByteString) throws(CommandError) -> Int {
+    private func memory(_ value: ByteString, _ name: ByteString) throws(RedisError) -> Int {
         guard let bytes = memoryValue(value), bytes >= 0 else {
             throw refusal(name, " - argument must be a memory value")
         }

@@ -5,33 +5,33 @@ import Primitives
 extension StateServer {
     // MARK: Who it is
 
-    mutating func hello() throws(CommandError) {
+    mutating func hello() throws(RedisError) {
         let arguments = keyspace.arguments
         var version = current.version
         if arguments.count > 1 {
             guard let number = arguments[1].integer else {
-                throw CommandError("Protocol version is not an integer or out of range")
+                throw RedisError("Protocol version is not an integer or out of range")
             }
             guard number == 2 || number == 3 else {
-                throw CommandError(coded: "NOPROTO unsupported protocol version")
+                throw RedisError(coded: "NOPROTO unsupported protocol version")
             }
             version = UInt8(number)
         }
-        var place = 2
-        while place < arguments.count {
-            let left = arguments.count - 1 - place
-            if arguments[place].isWord("auth"), left >= 2 {
-                try authenticate(arguments[place + 1], arguments[place + 2])
-                place += 3
-            } else if arguments[place].isWord("setname"), left >= 1 {
-                try setName(arguments[place + 1])
-                place += 2
+        var position = 2
+        while position < arguments.count {
+            let left = arguments.count - 1 - position
+            if arguments[position].isWord("auth"), left >= 2 {
+                try authenticate(arguments[position + 1], arguments[position + 2])
+                position += 3
+            } else if arguments[position].isWord("setname"), left >= 1 {
+                try setName(arguments[position + 1])
+                position += 2
             } else {
-                throw CommandError("Syntax error in HELLO option '", arguments[place], "'")
+                throw RedisError("Syntax error in HELLO option '", arguments[position], "'")
             }
         }
         guard current.isAuthenticated else {
-            throw CommandError(
+            throw RedisError(
                 coded: "NOAUTH HELLO must be called with the client already authenticated, otherwise the "
                     + "HELLO AUTH <user> <pass> option can be used to authenticate the client and select "
                     + "the RESP protocol version at the same time")
@@ -64,7 +64,7 @@ extension StateServer {
 
     // MARK: Small talk
 
-    mutating func ping() throws(CommandError) {
+    mutating func ping() throws(RedisError) {
         guard keyspace.arguments.count <= 2 else { throw .arity("ping") }
         let message = keyspace.arguments.count == 2 ? keyspace.arguments[1] : nil
         if current.subscriptions > 0, current.version == 2 {
@@ -82,7 +82,7 @@ extension StateServer {
         current.isClosing = true
     }
 
-    mutating func select() throws(CommandError) {
+    mutating func select() throws(RedisError) {
         let database = try keyspace.database(1)
         current.database = database
         keyspace.selected = database
@@ -97,8 +97,11 @@ extension StateServer {
         stopMonitor(client)
         for channel in client.channels { removeSubscriber(client, from: channel, isPattern: false) }
         for pattern in client.patterns { removeSubscriber(client, from: pattern, isPattern: true) }
-        (client.channels, client.patterns) = ([], [])
-        (client.version, client.database, client.name) = (2, 0, .empty)
+        client.channels = []
+        client.patterns = []
+        client.version = 2
+        client.database = 0
+        client.name = .empty
         client.replies = .all
         client.noEvict = false
         (client.user, client.hasSignedIn, client.isAuthenticated) = (AccessUser.defaultName, false, isOpen)
@@ -114,12 +117,12 @@ extension StateServer {
     }
 
     /// WAIT: how many replicas have everything; it doesn't wait for more of them.
-    mutating func waitForReplicas() throws(CommandError) {
+    mutating func waitForReplicas() throws(RedisError) {
         _ = try keyspace.integer(1)
         guard let timeout = keyspace.arguments[2].integer else {
-            throw CommandError("timeout is not an integer or out of range")
+            throw RedisError("timeout is not an integer or out of range")
         }
-        if timeout < 0 { throw CommandError("timeout is negative") }
+        if timeout < 0 { throw RedisError("timeout is negative") }
         keyspace.reply.integer(hooks.acknowledgedReplicas())
     }
 
@@ -130,9 +133,9 @@ extension StateServer {
         keyspace.reply.emptyArray()
     }
 
-    func setName(_ name: ByteString) throws(CommandError) {
+    func setName(_ name: ByteString) throws(RedisError) {
         guard StateServer.isPlain(name) else {
-            throw CommandError("Client names cannot contain spaces, newlines or special characters.")
+            throw RedisError("Client names cannot contain spaces, newlines or special characters.")
         }
         current.name = name
     }

@@ -3,7 +3,7 @@
 import Primitives
 
 extension StateServer {
-    mutating func debug() throws(CommandError) {
+    mutating func debug() throws(RedisError) {
         let arguments = keyspace.arguments
         let word = arguments[1]
         if word.isWord("set-active-expire"), arguments.count == 3 {
@@ -20,24 +20,24 @@ extension StateServer {
             keyspace.reply.simple(ByteString(keyspace.digest()).text)
         } else if word.isWord("digest-value") {
             keyspace.reply.array(arguments.count - 2)
-            for place in 2..<arguments.count {
-                keyspace.reply.simple(ByteString(keyspace.digest(of: arguments[place])).text)
+            for index in 2..<arguments.count {
+                keyspace.reply.simple(ByteString(keyspace.digest(of: arguments[index])).text)
             }
         } else if word.isWord("htstats-key"), arguments.count >= 3 {
             keyspace.reply.verbatim(Array("no statistics of hash tables here\n".utf8))
         } else {
-            throw CommandError(
+            throw RedisError(
                 "unknown subcommand or wrong number of arguments for '", word, "'. Try DEBUG HELP.")
         }
     }
 
-    private mutating func sleep(_ seconds: ByteString) throws(CommandError) {
+    private mutating func sleep(_ seconds: ByteString) throws(RedisError) {
         guard let time = seconds.double, time >= 0, time < 3600 else { throw .notFloat }
         hooks.sleep(.milliseconds(UInt64(time * 1000)))
         keyspace.reply.ok()
     }
 
-    private mutating func describeObject(_ key: ByteString) throws(CommandError) {
+    private mutating func describeObject(_ key: ByteString) throws(RedisError) {
         guard let index = keyspace.find(key) else { throw .noKey }
         let value = keyspace.value(at: index)
         keyspace.reply.simple(
@@ -45,7 +45,7 @@ extension StateServer {
                 + "lru:0 lru_seconds_idle:0")
     }
 
-    private mutating func debugProtocol(_ kind: ByteString) throws(CommandError) {
+    private mutating func debugProtocol(_ kind: ByteString) throws(RedisError) {
         switch kind.lowercased.text {
         case "string": keyspace.reply.bulk("Hello World")
         case "integer": keyspace.reply.integer(12_345)
@@ -83,7 +83,7 @@ extension StateServer {
         case "true": keyspace.reply.boolean(true)
         case "false": keyspace.reply.boolean(false)
         default:
-            throw CommandError(
+            throw RedisError(
                 "Wrong protocol type name. Please use one of the following: "
                     + "string|integer|double|null|array|set|map|attrib|push|verbatim|true|false")
         }

@@ -17,12 +17,12 @@ extension StateServer {
         }
     }
 
-    mutating func callFunction(isReadOnly: Bool) throws(CommandError) {
+    mutating func callFunction(isReadOnly: Bool) throws(RedisError) {
         let engine = try engine()
         guard let (library, function) = administration.functions[keyspace.arguments[1].lowercased] else {
-            throw CommandError("Function not found")
+            throw RedisError("Function not found")
         }
-        guard keyspace.arguments[2].integer != nil else { throw CommandError("Bad number of keys provided") }
+        guard keyspace.arguments[2].integer != nil else { throw RedisError("Bad number of keys provided") }
         try run(
             .function(function.name, library: library.name, code: library.code), function.header, engine,
             isReadOnly)
@@ -30,26 +30,26 @@ extension StateServer {
 
     // MARK: Loading
 
-    mutating func loadLibrary() throws(CommandError) {
+    mutating func loadLibrary() throws(RedisError) {
         let options = keyspace.arguments.dropFirst(2).dropLast()
         if let other = options.first(where: { !$0.isWord("replace") }) {
-            throw CommandError("Unknown option given: ", other)
+            throw RedisError("Unknown option given: ", other)
         }
         let code = keyspace.arguments[keyspace.arguments.count - 1]
         let name = try ScriptLibrary.name(of: code)
         guard !options.isEmpty || administration.libraries[name] == nil else {
-            throw CommandError("Library '", name, "' already exists")
+            throw RedisError("Library '", name, "' already exists")
         }
         try store([try library(name, code)], beside: administration.libraries)
         keyspace.reply.bulk(name)
     }
 
-    private func library(_ name: ByteString, _ code: ByteString) throws(CommandError) -> ScriptLibrary {
+    private func library(_ name: ByteString, _ code: ByteString) throws(RedisError) -> ScriptLibrary {
         switch try engine().load(name, code: code) {
-        case .refused(let problem): throw CommandError(problem)
+        case .refused(let problem): throw RedisError(problem)
         case .registered(let words):
             guard !words.isEmpty, let library = ScriptLibrary(name, stored: [code] + words) else {
-                throw CommandError("No functions registered")
+                throw RedisError("No functions registered")
             }
             return library
         }
@@ -58,18 +58,18 @@ extension StateServer {
     /// Makes these and the kept ones all libraries, or changes nothing.
     private mutating func store(
         _ added: [ScriptLibrary], beside kept: [ByteString: ScriptLibrary]
-    ) throws(CommandError) {
+    ) throws(RedisError) {
         var all = kept
         for library in added { all[library.name] = nil }
         var taken = Set(all.values.flatMap { $0.functions.map(\.name.lowercased) })
         for library in added {
             if let twice = library.functions.first(where: { !taken.insert($0.name.lowercased).inserted }) {
-                throw CommandError("Function ", twice.name, " already exists")
+                throw RedisError("Function ", twice.name, " already exists")
             }
             all[library.name] = library
         }
         guard added.isEmpty || all.count <= Limits.stateLibrariesMaximum else {
-            throw CommandError("there are \(Limits.stateLibrariesMaximum) libraries: use FUNCTION DELETE")
+            throw RedisError("there are \(Limits.stateLibrariesMaximum) libraries: use FUNCTION DELETE")
         }
         for library in sortedLibraries where all[library.name] == nil {
             keyspace.setCatalog(.library, library.name, nil)
@@ -78,19 +78,19 @@ extension StateServer {
         readCatalog()
     }
 
-    mutating func deleteLibrary() throws(CommandError) {
+    mutating func deleteLibrary() throws(RedisError) {
         var kept = administration.libraries
         guard kept.removeValue(forKey: keyspace.arguments[2]) != nil else {
-            throw CommandError("Library not found")
+            throw RedisError("Library not found")
         }
         try store([], beside: kept)
         keyspace.reply.ok()
     }
 
-    mutating func flushFunctions() throws(CommandError) {
+    mutating func flushFunctions() throws(RedisError) {
         try allowWords(atMost: 3)
         guard keyspace.arguments.dropFirst(2).allSatisfy({ $0.isWord("sync") || $0.isWord("async") }) else {
-            throw CommandError("FUNCTION FLUSH only supports SYNC|ASYNC option")
+            throw RedisError("FUNCTION FLUSH only supports SYNC|ASYNC option")
         }
         try store([], beside: [:])
         keyspace.reply.ok()
@@ -100,18 +100,18 @@ extension StateServer {
         keyspace.reply.bulk(DumpPayload.encode(libraries: sortedLibraries.map(\.code)))
     }
 
-    mutating func restoreFunctions() throws(CommandError) {
+    mutating func restoreFunctions() throws(RedisError) {
         try allowWords(atMost: 4)
         let policy = keyspace.arguments.count == 4 ? keyspace.arguments[3].lowercased.text : "append"
         guard ["append", "replace", "flush"].contains(policy) else {
-            throw CommandError("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
+            throw RedisError("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
         }
         let payload = keyspace.arguments[2]
         guard DumpPayload.isIntact(payload) else {
-            throw CommandError("DUMP payload version or checksum are wrong")
+            throw RedisError("DUMP payload version or checksum are wrong")
         }
         guard let codes = try? DumpPayload.libraries(payload, limits: keyspace.settings) else {
-            throw CommandError(
+            throw RedisError(
                 "the payload holds something else than up to \(Limits.stateLibrariesMaximum) libraries")
         }
         var added: [ScriptLibrary] = []
@@ -120,7 +120,7 @@ extension StateServer {
             if policy == "append" && administration.libraries[name] != nil
                 || added.contains(where: { $0.name == name })
             {
-                throw CommandError("Library ", name, " already exists")
+                throw RedisError("Library ", name, " already exists")
             }
             added.append(try library(name, code))
         }
@@ -130,7 +130,7 @@ extension StateServer {
 
     // MARK: Telling
 
-    mutating func listFunctions() throws(CommandError) {
+    mutating func listFunctions() throws(RedisError) {
         var words = keyspace.arguments.dropFirst(2)
         var hasCode = false
         var pattern: GlobPattern?
@@ -139,11 +139,11 @@ extension StateServer {
                 hasCode = true
             } else if pattern == nil, word.isWord("libraryname") {
                 guard let name = words.popFirst() else {
-                    throw CommandError("library name argument was not given")
+                    throw RedisError("library name argument was not given")
                 }
                 pattern = GlobPattern(name)
             } else {
-                throw CommandError("Unknown argument ", word)
+                throw RedisError("Unknown argument ", word)
             }
         }
         let libraries = sortedLibraries.filter { pattern?.matches($0.name.bytes, ignoringCase: true) ?? true }

@@ -68,12 +68,12 @@ extension StateServer {
     }
 
     /// It changes the connection, so no other request goes to the group with it.
-    private func goesAlone(_ command: Command) -> Bool {
+    private func goesAlone(_ command: RedisCommand) -> Bool {
         command.group == .transactions || command.group == .connection
     }
 
     /// Nil: it is answered at once.
-    mutating func way(of command: Command) -> PostponedCall.Way? {
+    mutating func way(of command: RedisCommand) -> PostponedCall.Way? {
         switch command.name {
         case "watch", "auth": return .here
         case "hello": return keyspace.arguments.contains { $0.isWord("auth") } ? .here : nil
@@ -92,7 +92,7 @@ extension StateServer {
         return command.flags.isDisjoint(with: [.readonly, .readsCatalog]) ? nil : .here
     }
 
-    mutating func postpone(_ command: Command, _ way: PostponedCall.Way) {
+    mutating func postpone(_ command: RedisCommand, _ way: PostponedCall.Way) {
         let client = current
         var call = PostponedCall(words: keyspace.arguments, way: way)
         call.isSilent = client.replies == .none || client.replies == .allButThis
@@ -143,7 +143,8 @@ extension StateServer {
 
     private func asking(of client: StateClient) -> GroupAsking {
         var count = 0
-        var (needsLeader, wakes) = (false, false)
+        var needsLeader = false
+        var wakes = false
         while count < client.postponed.count, client.postponed[count].way != .behind {
             if wakes, client.postponed[count].way == .here { break }
             wakes = wakes || mayWake(client.postponed[count], in: client.database)
@@ -190,7 +191,7 @@ extension StateServer {
         if let waiting = answer.waiting {
             wait(client, waiting)
         } else {
-            client.patience = nil
+            client.waitDeadline = nil
             goOn(client)
         }
     }
@@ -267,14 +268,14 @@ extension StateServer {
     // MARK: Waiting for an element
 
     private mutating func wait(_ client: StateClient, _ waiting: GroupAnswer.Waiting) {
-        if client.patience == nil, waiting.timeout > 0 {
-            client.patience = now.monotonic + .milliseconds(UInt64(min(waiting.timeout, 1 << 53)))
+        if client.waitDeadline == nil, waiting.timeout > 0 {
+            client.waitDeadline = now.monotonic + .milliseconds(UInt64(min(waiting.timeout, 1 << 53)))
         }
         keyspace.selected = client.database
         let group = client.postponed.first.flatMap { keyspace.group(readBy: $0.words) }
         keyspace.wait = Wait(keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         block()
-        if let patience = client.patience { timeouts.set(client.id, at: patience) }
+        if let timeout = client.waitDeadline { timeouts.set(client.id, at: timeout) }
         // The leader is ahead of what it has said. XREAD is asked again at once, and then waits here.
         let isRead = waiting.kind == .stream && group == nil
         if isRead
@@ -297,7 +298,9 @@ extension StateServer {
         keyspace.ends = keyspace.now
         keyspace.shareEvents()
         defer { keyspace.ends = .min }
-        (guest.version, guest.database, guest.isClosing) = (asked.version, asked.database, false)
+        guest.version = asked.version
+        guest.database = asked.database
+        guest.isClosing = false
         enter(guest)
         isDeciding = true
         var answer = GroupAnswer(database: asked.database, replies: [])
@@ -340,7 +343,7 @@ extension StateServer {
             do {
                 let command = try commandOfCall()
                 if isOfConnection(command) {
-                    throw CommandError(
+                    throw RedisError(
                         "\(command.name) can't be in a transaction under `consistency: strong`")
                 }
                 guest.transaction?.calls.append((command, keyspace.arguments))
@@ -351,7 +354,7 @@ extension StateServer {
     }
 
     /// It would change the connection, which isn't here.
-    private func isOfConnection(_ command: Command) -> Bool {
+    private func isOfConnection(_ command: RedisCommand) -> Bool {
         guard command.group == .connection || command.group == .pubsub else { return false }
         return !["select", "ping", "echo", "publish", "spublish"].contains(command.name)
     }
@@ -362,7 +365,8 @@ extension StateServer {
         keyspace.ends = keyspace.now
         keyspace.shareEvents()
         _ = keyspace.expireDue(atMost: Limits.stateExpiriesAtOnce)
-        (keyspace.ends, keyspace.strong.sharedEvents) = (.min, [])
+        keyspace.ends = .min
+        keyspace.strong.sharedEvents = []
         serveReady()
         finish()
     }
@@ -381,7 +385,7 @@ extension StateServer {
         finish()
     }
 
-    /// The keyspace begins anew.
+    /// The keyspace begins again.
     package mutating func forgetAll(now: Now) {
         setTime(now)
         keyspace.apply([.deleteAll])

@@ -13,7 +13,7 @@ package struct ReplicaDescription: Sendable {
 }
 
 extension StateServer {
-    mutating func replicaInfo() throws(CommandError) {
+    mutating func replicaInfo() throws(RedisError) {
         guard let section = hooks.sections.first(where: { $0.name == "crdt" }) else { throw noReplicas }
         let fields = section.fields()
         keyspace.reply.map(fields.count)
@@ -23,7 +23,7 @@ extension StateServer {
         }
     }
 
-    mutating func listReplicas() throws(CommandError) {
+    mutating func listReplicas() throws(RedisError) {
         guard let replicas = hooks.replicas?() else { throw noReplicas }
         keyspace.reply.array(replicas.count)
         for replica in replicas {
@@ -42,16 +42,16 @@ extension StateServer {
     }
 
     /// CRDT.FORGET: its name as CRDT.REPLICAS gives it, with an epoch or without. All of its epochs go.
-    mutating func forgetReplica() throws(CommandError) {
+    mutating func forgetReplica() throws(RedisError) {
         guard let forget = hooks.forget else { throw noReplicas }
         let word = keyspace.arguments[1].text
         let digits = word.prefix { $0 != "." }
         guard digits.utf8.count == 16, let hash = UInt64(digits, radix: 16) else {
-            throw CommandError("'\(word)' is no replica's name: CRDT.REPLICAS lists them")
+            throw RedisError("'\(word)' is no replica's name: CRDT.REPLICAS lists them")
         }
-        if let refusal = forget(hash) { throw CommandError(refusal) }
+        if let refusal = forget(hash) { throw RedisError(refusal) }
         keyspace.reply.ok()
     }
 
-    private var noReplicas: CommandError { CommandError("this state has no replicas") }
+    private var noReplicas: RedisError { RedisError("this state has no replicas") }
 }

@@ -1,7 +1,7 @@
 // What is noted of the commands that run: their statistics, SLOWLOG, LATENCY and MONITOR.
 //
 // The clock is read once for each command: one command's end is the next one's beginning. A command that took less than
-// `observedSpan` is only counted.
+// `observedDuration` is only counted.
 
 import Primitives
 
@@ -30,22 +30,24 @@ struct LatencyEvent {
 
 extension StateServer {
     /// Nanoseconds from which on a command is in the slow log, and an event of LATENCY.
-    var slowSpan: UInt64 { StateServer.span(setting("slowlog-log-slower-than"), least: 0, unit: 1_000) }
-    var latencySpan: UInt64 {
-        StateServer.span(setting("latency-monitor-threshold"), least: 1, unit: 1_000_000)
+    var slowDuration: UInt64 {
+        StateServer.duration(setting("slowlog-log-slower-than"), least: 0, unit: 1_000)
+    }
+    var latencyDuration: UInt64 {
+        StateServer.duration(setting("latency-monitor-threshold"), least: 1, unit: 1_000_000)
     }
 
-    private static func span(_ count: Int, least: Int, unit: UInt64) -> UInt64 {
+    private static func duration(_ count: Int, least: Int, unit: UInt64) -> UInt64 {
         count < least ? .max : UInt64(min(count, 1 << 40)) * unit
     }
 
     @inline(__always)
-    mutating func noteCall(_ command: Command, since start: UInt64) {
+    mutating func noteCall(_ command: RedisCommand, since start: UInt64) {
         tick = configuration.system.clock()
-        let span = tick &- start
+        let duration = tick &- start
         statistics.calls[command.number].calls &+= 1
-        statistics.calls[command.number].nanoseconds &+= span
-        if span >= observedSpan { observe(command, span) }
+        statistics.calls[command.number].nanoseconds &+= duration
+        if duration >= observedDuration { observe(command, duration) }
     }
 
     /// Counts an error by its code.
@@ -69,12 +71,12 @@ extension StateServer {
         }
     }
 
-    private mutating func observe(_ command: Command, _ span: UInt64) {
+    private mutating func observe(_ command: RedisCommand, _ duration: UInt64) {
         if !command.flags.contains(.skipMonitor) { show(command, keyspace.arguments) }
-        if span >= latencySpan {
-            noteLatency(command.flags.contains(.fast) ? "fast-command" : "command", Int(span / 1_000_000))
+        if duration >= latencyDuration {
+            noteLatency(command.flags.contains(.fast) ? "fast-command" : "command", Int(duration / 1_000_000))
         }
-        guard span >= slowSpan, !command.flags.contains(.skipSlowlog) else { return }
+        guard duration >= slowDuration, !command.flags.contains(.skipSlowlog) else { return }
         let all = redacted(command, keyspace.arguments)
         var words = all.prefix(all.count > 32 ? 31 : 32).map { word in
             word.count <= 128
@@ -84,7 +86,7 @@ extension StateServer {
         if all.count > 32 { words.append(ByteString("... (\(all.count - 31) more arguments)")) }
         administration.slowCalls.append(
             SlowCall(
-                number: administration.slowCallCount, time: now.wall, microseconds: Int(span / 1000),
+                number: administration.slowCallCount, time: now.wall, microseconds: Int(duration / 1000),
                 words: words,
                 address: current.address, name: current.name))
         let most = min(setting("slowlog-max-len"), Limits.stateLogEntriesMaximum)
@@ -93,23 +95,23 @@ extension StateServer {
     }
 
     /// The words of a call without its passwords.
-    private func redacted(_ command: Command, _ words: ContiguousArray<ByteString>) -> [ByteString] {
-        words.indices.map { place in
+    private func redacted(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) -> [ByteString] {
+        words.indices.map { position in
             let isSecret =
                 switch command.name {
-                case "auth": place > 0
-                case "acl|setuser": place > 1
-                case "hello": words[..<place].suffix(2).contains { $0.isWord("auth") }
-                case "config|set": place > 2 && words[place - 1].isWord("requirepass")
+                case "auth": position > 0
+                case "acl|setuser": position > 1
+                case "hello": words[..<position].suffix(2).contains { $0.isWord("auth") }
+                case "config|set": position > 2 && words[position - 1].isWord("requirepass")
                 default: false
                 }
-            return isSecret ? "(redacted)" : words[place]
+            return isSecret ? "(redacted)" : words[position]
         }
     }
 
     // MARK: SLOWLOG
 
-    mutating func listSlowCalls() throws(CommandError) {
+    mutating func listSlowCalls() throws(RedisError) {
         try allowWords(atMost: 3)
         let count =
             keyspace.arguments.count == 3
@@ -168,7 +170,8 @@ extension StateServer {
     }
 
     mutating func resetLatencies() {
-        let (names, before) = (keyspace.arguments.dropFirst(2), administration.latencies.count)
+        let names = keyspace.arguments.dropFirst(2)
+        let before = administration.latencies.count
         if names.isEmpty { administration.latencies = [:] }
         for name in names { administration.latencies[name.text] = nil }
         keyspace.reply.integer(before - administration.latencies.count)
@@ -176,8 +179,8 @@ extension StateServer {
 
     // MARK: MONITOR
 
-    mutating func monitor() throws(CommandError) {
-        guard keyspace.mayWait else { throw CommandError("MONITOR isn't allowed for DENY BLOCKING client") }
+    mutating func monitor() throws(RedisError) {
+        guard keyspace.mayWait else { throw RedisError("MONITOR isn't allowed for DENY BLOCKING client") }
         guard !current.isMonitor else { return }
         current.isMonitor = true
         administration.monitors.append(current.id)
@@ -194,7 +197,7 @@ extension StateServer {
     }
 
     /// Notes a call of the current client for the monitors. One that the leader runs is shown where its client is.
-    func show(_ command: Command, _ words: ContiguousArray<ByteString>) {
+    func show(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) {
         guard !administration.monitors.isEmpty, !command.flags.contains(.admin),
             current !== guest || keyspace.isInScript,
             administration.monitorLines.count <= Limits.statePushBytesMaximum

@@ -3,18 +3,18 @@
 import Primitives
 
 extension StateServer {
-    mutating func pauseClients() throws(CommandError) {
+    mutating func pauseClients() throws(RedisError) {
         try allowWords(atMost: 4)
         let arguments = keyspace.arguments
         let isOfAll = arguments.count == 3 || arguments[3].isWord("all")
         guard isOfAll || arguments[3].isWord("write") else {
-            throw CommandError("CLIENT PAUSE mode must be WRITE or ALL")
+            throw RedisError("CLIENT PAUSE mode must be WRITE or ALL")
         }
-        guard let span = arguments[2].integer else {
-            throw CommandError("timeout is not an integer or out of range")
+        guard let duration = arguments[2].integer else {
+            throw RedisError("timeout is not an integer or out of range")
         }
-        guard span >= 0 else { throw CommandError("timeout is negative") }
-        let end = now.monotonic + .milliseconds(UInt64(min(span, 1 << 40)))
+        guard duration >= 0 else { throw RedisError("timeout is negative") }
+        let end = now.monotonic + .milliseconds(UInt64(min(duration, 1 << 40)))
         let earlier = administration.pause
         administration.pause = (max(end, earlier?.end ?? end), isOfAll || earlier?.isOfAll == true)
         settleGuards()
@@ -29,7 +29,8 @@ extension StateServer {
 
     mutating func endPause() {
         woken += administration.held
-        (administration.pause, administration.held) = (nil, [])
+        administration.pause = nil
+        administration.held = []
     }
 
     /// Whether the request that came waits for the end of the pause. One that is on its way to the leader doesn't.
@@ -37,7 +38,8 @@ extension StateServer {
         guard let pause = administration.pause, !isDeciding, client.isAuthenticated,
             let command = try? commandOfCall(), pause.isOfAll || mayWrite(command, keyspace.arguments)
         else { return false }
-        (client.heldCall, client.isStalled) = (keyspace.arguments, true)
+        client.heldCall = keyspace.arguments
+        client.isStalled = true
         administration.held.append(client.id)
         return true
     }
@@ -47,7 +49,9 @@ extension StateServer {
         guard let words = client.heldCall, client.postponed.isEmpty, !client.isClosing,
             !administration.held.contains(client.id)
         else { return false }
-        (client.heldCall, client.isStalled, client.lastUse) = (nil, false, now)
+        client.heldCall = nil
+        client.isStalled = false
+        client.lastUse = now
         enter(client)
         keyspace.arguments = words
         let hasLocks = keyspace.large.locksKeys || keyspace.large.holdsWriters
@@ -55,7 +59,7 @@ extension StateServer {
         return !client.isStalled
     }
 
-    private func mayWrite(_ command: Command, _ words: ContiguousArray<ByteString>) -> Bool {
+    private func mayWrite(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) -> Bool {
         func writes(_ script: ByteString?) -> Bool {
             script.flatMap { try? ScriptHeader($0) }?.writesNothing != true
         }

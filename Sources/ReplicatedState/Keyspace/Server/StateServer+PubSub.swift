@@ -20,13 +20,13 @@ enum Shard {
 extension StateServer {
     // MARK: Subscribing
 
-    mutating func subscribe(isPattern: Bool, isShard: Bool = false) throws(CommandError) {
-        for place in 1..<keyspace.arguments.count {
-            let name = Shard.channel(keyspace.arguments[place], isShard)
+    mutating func subscribe(isPattern: Bool, isShard: Bool = false) throws(RedisError) {
+        for index in 1..<keyspace.arguments.count {
+            let name = Shard.channel(keyspace.arguments[index], isShard)
             let has = isPattern ? current.patterns.contains(name) : current.channels.contains(name)
             if !has {
                 guard current.subscriptions < Limits.stateSubscriptionsMaximum else {
-                    throw CommandError(
+                    throw RedisError(
                         "a client subscribes to at most \(Limits.stateSubscriptionsMaximum) channels")
                 }
                 if isPattern { current.patterns.append(name) } else { current.channels.append(name) }
@@ -86,7 +86,8 @@ extension StateServer {
     // MARK: Publishing
 
     mutating func publish(isShard: Bool = false) {
-        let (channel, message) = (Shard.channel(keyspace.arguments[1], isShard), keyspace.arguments[2])
+        let channel = Shard.channel(keyspace.arguments[1], isShard)
+        let message = keyspace.arguments[2]
         let count = publish(message, to: channel)
         keyspace.reply.integer(count)
         hooks.published(channel, message)
@@ -178,8 +179,8 @@ extension StateServer {
     mutating func countSubscribers(isShard: Bool = false) {
         // Pairs, and no map in RESP3 either.
         keyspace.reply.array(2 * (keyspace.arguments.count - 2))
-        for place in 2..<max(keyspace.arguments.count, 2) {
-            let name = keyspace.arguments[place]
+        for index in 2..<max(keyspace.arguments.count, 2) {
+            let name = keyspace.arguments[index]
             keyspace.reply.bulk(name)
             keyspace.reply.integer(channels[Shard.channel(name, isShard)]?.count ?? 0)
         }

@@ -139,7 +139,7 @@ extension StateServer {
     private mutating func dispatch() {
         let isPostponed = isShared && !isDeciding
         if isPostponed, postponeBehind() { return }
-        let command: Command
+        let command: RedisCommand
         do {
             command = try commandOfCall()
             try admit(command)
@@ -167,7 +167,7 @@ extension StateServer {
     }
 
     /// The command isn't run; a transaction that it belongs to won't be either.
-    private mutating func refuse(_ error: CommandError) {
+    private mutating func refuse(_ error: RedisError) {
         guard keyspace.arguments[0].isWord("exec") else {
             noteRejection(error.text)
             current.transaction?.hasFailed = true
@@ -183,7 +183,7 @@ extension StateServer {
     }
 
     /// The command that the arguments name, with as many words as it takes.
-    mutating func commandOfCall() throws(CommandError) -> Command {
+    mutating func commandOfCall() throws(RedisError) -> RedisCommand {
         if keyspace.arguments[0] != called.word {
             guard let index = table.index(of: keyspace.arguments[0]) else { throw unknownCommand() }
             called = (keyspace.arguments[0], table.commands[index])
@@ -194,7 +194,7 @@ extension StateServer {
             let word = keyspace.arguments[1]
             guard let subcommand = command.subcommand(word) else {
                 let name = command.name.uppercased()
-                throw CommandError(
+                throw RedisError(
                     "unknown subcommand '", ByteString(Array(word.bytes.prefix(128))),
                     "'. Try \(name) HELP.")
             }
@@ -204,7 +204,7 @@ extension StateServer {
         return command
     }
 
-    private mutating func unknownCommand() -> CommandError {
+    private mutating func unknownCommand() -> RedisError {
         // As C has it, a word ends at its first zero byte.
         func word(_ argument: ByteString) -> ArraySlice<UInt8> { argument.bytes.prefix { $0 != 0 } }
         var text = Array("unknown command '".utf8) + word(keyspace.arguments[0]).prefix(128)
@@ -215,20 +215,20 @@ extension StateServer {
             text += quoted
             left -= quoted.count
         }
-        return CommandError("", ByteString(text))
+        return RedisError("", ByteString(text))
     }
 
     /// Whether the command may run now, on this connection.
-    private mutating func admit(_ command: Command) throws(CommandError) {
+    private mutating func admit(_ command: RedisCommand) throws(RedisError) {
         if !current.isAuthenticated, !command.flags.contains(.noAuth) {
-            throw CommandError(coded: "NOAUTH Authentication required.")
+            throw RedisError(coded: "NOAUTH Authentication required.")
         }
         if current.isInTransaction, command.flags.contains(.noMulti) {
-            throw CommandError("Command not allowed inside a transaction")
+            throw RedisError("Command not allowed inside a transaction")
         }
         if isGuarded { try admitToUser(command) }
         if command.flags.contains(.protected), !configuration.allowsDebug {
-            throw CommandError(
+            throw RedisError(
                 "DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can "
                     + "run it from a local connection, otherwise you need to set this option in the "
                     + "configuration file, and then restart the server.")
@@ -237,13 +237,13 @@ extension StateServer {
         if configuration.memoryMaximum > 0 { try admitToMemory(command) }
         if writeRefusal != nil { try admitToFullDisk(command) }
         if current.subscriptions > 0, current.version == 2, !Self.runsWhileSubscribed(command) {
-            throw CommandError(
+            throw RedisError(
                 "Can't execute '\(command.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
                     + "RESET are allowed in this context")
         }
     }
 
-    private mutating func admitToFullDisk(_ command: Command) throws(CommandError) {
+    private mutating func admitToFullDisk(_ command: RedisCommand) throws(RedisError) {
         guard let writeRefusal else { return }
         var mayWrite = !command.flags.isDisjoint(with: [.write, .writesCatalog])
         if command.name == "exec", let transaction = current.transaction {
@@ -251,10 +251,10 @@ extension StateServer {
                 !$0.command.flags.isDisjoint(with: [.write, .writesCatalog])
             }
         }
-        if mayWrite { throw CommandError(coded: writeRefusal) }
+        if mayWrite { throw RedisError(coded: writeRefusal) }
     }
 
-    private mutating func admitToMemory(_ command: Command) throws(CommandError) {
+    private mutating func admitToMemory(_ command: RedisCommand) throws(RedisError) {
         guard countedMemory > configuration.memoryMaximum else { return }
         var isRefused = command.flags.contains(.denyoom)
         if let transaction = current.transaction {
@@ -267,9 +267,9 @@ extension StateServer {
     }
 
     /// What several replicas can't do, or can't do as one.
-    private mutating func admitToReplicas(_ command: Command) throws(CommandError) {
+    private mutating func admitToReplicas(_ command: RedisCommand) throws(RedisError) {
         guard command.modes.contains(configuration.consistency.mode) else {
-            throw CommandError(
+            throw RedisError(
                 "\(command.name.uppercased()) is not available under `consistency: "
                     + "\(configuration.consistency.rawValue)`")
         }
@@ -281,13 +281,13 @@ extension StateServer {
         case .allow: break
         case .warn: if warned.insert(command.name).inserted { warnings.append(command.name) }
         case .deny:
-            throw CommandError(
+            throw RedisError(
                 "\(command.name.uppercased()) would be atomic on this replica only, and the configuration "
                     + "says `conditional: deny`")
         }
     }
 
-    private static func runsWhileSubscribed(_ command: Command) -> Bool {
+    private static func runsWhileSubscribed(_ command: RedisCommand) -> Bool {
         switch command.name {
         case "ping", "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "quit", "reset": true
         case "ssubscribe", "sunsubscribe": true
@@ -295,7 +295,7 @@ extension StateServer {
         }
     }
 
-    private static func runsInTransaction(_ command: Command) -> Bool {
+    private static func runsInTransaction(_ command: RedisCommand) -> Bool {
         switch command.name {
         case "exec", "discard", "multi", "watch", "quit", "reset": true
         default: false
@@ -303,12 +303,12 @@ extension StateServer {
     }
 
     /// Runs a command that was admitted.
-    mutating func call(_ command: Command) {
+    mutating func call(_ command: RedisCommand) {
         // Mostly it is the same as before, and then no reference is counted.
         if keyspace.command !== command { keyspace.command = command }
         if current.lastCommand !== command { current.lastCommand = command }
         let start = tick
-        do throws(CommandError) {
+        do throws(RedisError) {
             switch command.run {
             case .data(let body): try body(&keyspace)
             case .server(let body): try body(&self)
@@ -325,7 +325,7 @@ extension StateServer {
     }
 }
 
-extension Command {
+extension RedisCommand {
     /// Whether this call depends on what it finds; see `Condition`.
     func isConditional(_ arguments: ContiguousArray<ByteString>) -> Bool {
         switch conditional {
@@ -339,7 +339,7 @@ extension Command {
         }
     }
 
-    func subcommand(_ word: ByteString) -> Command? {
+    func subcommand(_ word: ByteString) -> RedisCommand? {
         subcommands.first { command in
             let part = command.name.utf8.drop { $0 != UInt8(ascii: "|") }.dropFirst()
             guard part.count == word.count else { return false }

@@ -4,7 +4,7 @@
 import Primitives
 
 extension StateServer {
-    mutating func saveInBackground() throws(CommandError) {
+    mutating func saveInBackground() throws(RedisError) {
         let arguments = keyspace.arguments
         guard arguments.count == 1 || arguments.count == 2 && arguments[1].isWord("schedule") else {
             throw .syntax
@@ -14,18 +14,18 @@ extension StateServer {
     }
 
     /// A snapshot takes the log's place: that is what it is for.
-    mutating func rewriteLog() throws(CommandError) {
+    mutating func rewriteLog() throws(RedisError) {
         try beginSnapshot()
         keyspace.reply.simple("Background append only file rewriting started")
     }
 
-    private func beginSnapshot() throws(CommandError) {
-        guard let begin = hooks.beginSnapshot else { throw CommandError("this state is kept on no disk") }
+    private func beginSnapshot() throws(RedisError) {
+        guard let begin = hooks.beginSnapshot else { throw RedisError("this state is kept on no disk") }
         begin()
     }
 
-    mutating func save() throws(CommandError) {
-        throw CommandError(
+    mutating func save() throws(RedisError) {
+        throw RedisError(
             "SAVE would stop every client: what is written is in the log as `fsync` says, and BGSAVE makes a "
                 + "snapshot")
     }

@@ -45,68 +45,75 @@ package struct ScriptCache {
 }
 
 extension StateServer {
-    func engine() throws(CommandError) -> any ScriptEngine {
+    func engine() throws(RedisError) -> any ScriptEngine {
         guard let engine = hooks.scriptEngine else {
-            throw CommandError("this server runs no scripts")
+            throw RedisError("this server runs no scripts")
         }
         return engine
     }
 
-    mutating func evaluate(isReadOnly: Bool) throws(CommandError) {
+    mutating func evaluate(isReadOnly: Bool) throws(RedisError) {
         let engine = try engine()
         let script = keyspace.arguments[1]
         let digest = ScriptCache.digest(script)
         if scripts[digest] == nil {
             _ = try ScriptHeader(script)
-            if let problem = engine.problem(of: script) { throw CommandError(problem) }
+            if let problem = engine.problem(of: script) { throw RedisError(problem) }
             try keep(script, digest)
         }
         try run(.text(script), ScriptHeader(script), engine, isReadOnly)
     }
 
-    mutating func evaluateKept(isReadOnly: Bool) throws(CommandError) {
+    mutating func evaluateKept(isReadOnly: Bool) throws(RedisError) {
         let engine = try engine()
         guard let script = scripts[keyspace.arguments[1]] else {
-            throw CommandError(coded: "NOSCRIPT No matching script. Please use EVAL.")
+            throw RedisError(coded: "NOSCRIPT No matching script. Please use EVAL.")
         }
         try run(.text(script), ScriptHeader(script), engine, isReadOnly)
     }
 
-    private mutating func keep(_ script: ByteString, _ digest: ByteString) throws(CommandError) {
+    private mutating func keep(_ script: ByteString, _ digest: ByteString) throws(RedisError) {
         guard scripts.count < Limits.stateScriptsMaximum else {
-            throw CommandError("there are \(Limits.stateScriptsMaximum) scripts: use SCRIPT FLUSH")
+            throw RedisError("there are \(Limits.stateScriptsMaximum) scripts: use SCRIPT FLUSH")
         }
         scripts.add(script, digest)
     }
 
     mutating func run(
         _ script: Script, _ header: ScriptHeader, _ engine: any ScriptEngine, _ isReadOnly: Bool
-    ) throws(CommandError) {
+    ) throws(RedisError) {
         let arguments = keyspace.arguments
         let count = try keyspace.integer(2)
         guard count <= arguments.count - 3 else {
-            throw CommandError("Number of keys can't be greater than number of args")
+            throw RedisError("Number of keys can't be greater than number of args")
         }
-        guard count >= 0 else { throw CommandError("Number of keys can't be negative") }
+        guard count >= 0 else { throw RedisError("Number of keys can't be negative") }
         let keys = Array(arguments[3..<3 + Int(count)])
         let rest = Array(arguments[(3 + Int(count))...])
         let scriptRun = try admit(header, isReadOnly)
         let command = keyspace.command
         administration.scriptKeys = keys
         if isGuarded, let command { show(command, arguments) }
-        let (version, mayWait, database) = (keyspace.reply.version, keyspace.mayWait, keyspace.selected)
-        (keyspace.mayWait, keyspace.isInScript) = (false, true)
+        let version = keyspace.reply.version
+        let mayWait = keyspace.mayWait
+        let database = keyspace.selected
+        keyspace.mayWait = false
+        keyspace.isInScript = true
         let reply = engine.run(script, keys: keys, arguments: rest, version: version) { words, version in
             callFromScript(words, version, scriptRun)
         }
-        (keyspace.mayWait, keyspace.isInScript) = (mayWait, false)
+        keyspace.mayWait = mayWait
+        keyspace.isInScript = false
         keyspace.reply.version = version
         // SELECT in a script is the script's.
         keyspace.selected = database
         current.database = database
         keyspace.reply.bytes.append(contentsOf: reply)
         keyspace.arguments = arguments
-        defer { (administration.scriptError, administration.scriptKeys) = (nil, []) }
+        defer {
+            administration.scriptError = nil
+            administration.scriptKeys = []
+        }
         guard reply.first == UInt8(ascii: "-"), let command else { return }
         statistics.calls[command.number].failed += 1
         // An error that it only passes on is counted once.
@@ -115,17 +122,17 @@ extension StateServer {
     }
 
     /// Whether a script with this header may begin now.
-    private func admit(_ header: ScriptHeader, _ isReadOnly: Bool) throws(CommandError) -> ScriptRun {
+    private func admit(_ header: ScriptHeader, _ isReadOnly: Bool) throws(RedisError) -> ScriptRun {
         let isFull = configuration.memoryMaximum > 0 && countedMemory > configuration.memoryMaximum
         let runsWithoutMemory = header.runsWithoutMemory || header.writesNothing
         if !header.isAbsent, !header.writesNothing {
-            if let writeRefusal { throw CommandError(coded: writeRefusal) }
+            if let writeRefusal { throw RedisError(coded: writeRefusal) }
             if isReadOnly {
-                throw CommandError("Can not execute a script with write flag using *_ro command.")
+                throw RedisError("Can not execute a script with write flag using *_ro command.")
             }
         }
         if !header.isAbsent, isFull, !runsWithoutMemory {
-            throw CommandError(
+            throw RedisError(
                 coded:
                     "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
             )
@@ -150,20 +157,20 @@ extension StateServer {
         kept.bytesMaximum = Limits.stateScriptReplyBytesMaximum
         swap(&kept, &keyspace.reply)
         keyspace.arguments = words
-        do throws(CommandError) {
+        do throws(RedisError) {
             guard table.index(of: words[0]) != nil else {
-                throw CommandError("Unknown Redis command called from script")
+                throw RedisError("Unknown Redis command called from script")
             }
-            let command: Command
+            let command: RedisCommand
             do { command = try commandOfCall() } catch {
                 throw table.command(words[0]).map { !$0.allowsCount(words.count) } == true
-                    ? CommandError("Wrong number of args calling Redis command from script") : error
+                    ? RedisError("Wrong number of args calling Redis command from script") : error
             }
             if command.flags.contains(.noscript) {
-                throw CommandError("This Redis command is not allowed from script")
+                throw RedisError("This Redis command is not allowed from script")
             }
             guard command.modes.contains(configuration.consistency.mode) else {
-                throw CommandError(
+                throw RedisError(
                     "\(command.name.uppercased()) is not available under `consistency: "
                         + "\(configuration.consistency.rawValue)`")
             }
@@ -191,20 +198,20 @@ extension StateServer {
         return Array((denial(of: command, words) == nil ? ":1\r\n" : ":0\r\n").utf8)
     }
 
-    private func admit(_ command: Command, _ scriptRun: ScriptRun) throws(CommandError) {
+    private func admit(_ command: RedisCommand, _ scriptRun: ScriptRun) throws(RedisError) {
         if scriptRun.isReadOnly, !command.flags.isDisjoint(with: [.write, .mayReplicate]) {
-            throw CommandError("Write commands are not allowed from read-only scripts.")
+            throw RedisError("Write commands are not allowed from read-only scripts.")
         }
         // What has written already isn't stopped half-way.
         guard keyspace.changes == scriptRun.changesBefore else { return }
-        if let writeRefusal, command.flags.contains(.write) { throw CommandError(coded: writeRefusal) }
+        if let writeRefusal, command.flags.contains(.write) { throw RedisError(coded: writeRefusal) }
         if scriptRun.isShortOfMemory, command.flags.contains(.denyoom) { throw .noMemory }
     }
 
-    mutating func loadScript() throws(CommandError) {
+    mutating func loadScript() throws(RedisError) {
         let script = keyspace.arguments[2]
         _ = try ScriptHeader(script)
-        if let problem = try engine().problem(of: script) { throw CommandError(problem) }
+        if let problem = try engine().problem(of: script) { throw RedisError(problem) }
         let digest = ScriptCache.digest(script)
         try keep(script, digest)
         keyspace.reply.bulk(digest)
@@ -212,23 +219,23 @@ extension StateServer {
 
     mutating func haveScripts() {
         keyspace.reply.array(keyspace.arguments.count - 2)
-        for place in 2..<keyspace.arguments.count {
-            keyspace.reply.integer(scripts[keyspace.arguments[place]] == nil ? 0 : 1)
+        for index in 2..<keyspace.arguments.count {
+            keyspace.reply.integer(scripts[keyspace.arguments[index]] == nil ? 0 : 1)
         }
     }
 
-    mutating func flushScripts() throws(CommandError) {
+    mutating func flushScripts() throws(RedisError) {
         let arguments = keyspace.arguments
         guard
             arguments.count == 2
                 || arguments.count == 3 && (arguments[2].isWord("sync") || arguments[2].isWord("async"))
-        else { throw CommandError("SCRIPT FLUSH only support SYNC|ASYNC option") }
+        else { throw RedisError("SCRIPT FLUSH only support SYNC|ASYNC option") }
         scripts.removeAll()
         keyspace.reply.ok()
     }
 
     /// A script is over before the next command is read.
-    mutating func killScript() throws(CommandError) {
-        throw CommandError(coded: "NOTBUSY No scripts in execution right now.")
+    mutating func killScript() throws(RedisError) {
+        throw RedisError(coded: "NOTBUSY No scripts in execution right now.")
     }
 }

@@ -12,7 +12,7 @@ struct Invalidation {
 extension StateServer {
     // MARK: Commands
 
-    mutating func setTracking() throws(CommandError) {
+    mutating func setTracking() throws(RedisError) {
         let options = try trackingOptions()
         if keyspace.arguments[2].isWord("on") {
             try checkTracking(options)
@@ -25,74 +25,77 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    private func trackingOptions() throws(CommandError) -> (TrackingOptions, hasBoth: Bool) {
+    private func trackingOptions() throws(RedisError) -> (TrackingOptions, hasBoth: Bool) {
         let arguments = keyspace.arguments
         var options = TrackingOptions()
-        var (optsIn, optsOut, place) = (false, false, 3)
-        while place < arguments.count {
-            let hasMore = place + 1 < arguments.count
-            if arguments[place].isWord("redirect"), hasMore {
-                place += 1
+        var optsIn = false
+        var optsOut = false
+        var position = 3
+        while position < arguments.count {
+            let hasMore = position + 1 < arguments.count
+            if arguments[position].isWord("redirect"), hasMore {
+                position += 1
                 guard options.redirection == nil else {
-                    throw CommandError("A client can only redirect to a single other client")
+                    throw RedisError("A client can only redirect to a single other client")
                 }
-                guard let number = arguments[place].integer else { throw .notInteger }
+                guard let number = arguments[position].integer else { throw .notInteger }
                 guard number > 0, clients[ClientID(UInt64(number))] != nil else {
-                    throw CommandError("The client ID you want redirect to does not exist")
+                    throw RedisError("The client ID you want redirect to does not exist")
                 }
                 options.redirection = ClientID(UInt64(number))
-            } else if arguments[place].isWord("bcast") {
+            } else if arguments[position].isWord("bcast") {
                 options.isBroadcast = true
-            } else if arguments[place].isWord("optin") {
+            } else if arguments[position].isWord("optin") {
                 optsIn = true
-            } else if arguments[place].isWord("optout") {
+            } else if arguments[position].isWord("optout") {
                 optsOut = true
-            } else if arguments[place].isWord("noloop") {
+            } else if arguments[position].isWord("noloop") {
                 options.skipsOwn = true
-            } else if arguments[place].isWord("prefix"), hasMore {
-                place += 1
-                options.prefixes.append(arguments[place])
+            } else if arguments[position].isWord("prefix"), hasMore {
+                position += 1
+                options.prefixes.append(arguments[position])
             } else {
                 throw .syntax
             }
-            place += 1
+            position += 1
         }
         options.choice = optsIn ? .optIn : optsOut ? .optOut : .everything
         return (options, optsIn && optsOut)
     }
 
     /// What can't be together, or can't follow upon what the client has said before.
-    private func checkTracking(_ wanted: (TrackingOptions, hasBoth: Bool)) throws(CommandError) {
-        let (options, old) = (wanted.0, current.tracking)
+    private func checkTracking(_ wanted: (TrackingOptions, hasBoth: Bool)) throws(RedisError) {
+        let options = wanted.0
+        let old = current.tracking
         let again =
             "before disabling tracking for this client, and then re-enabling it with a different mode."
         if !options.isBroadcast, !options.prefixes.isEmpty {
-            throw CommandError("PREFIX option requires BCAST mode to be enabled")
+            throw RedisError("PREFIX option requires BCAST mode to be enabled")
         }
         if let old, old.isBroadcast != options.isBroadcast {
-            throw CommandError("You can't switch BCAST mode on/off " + again)
+            throw RedisError("You can't switch BCAST mode on/off " + again)
         }
         if options.isBroadcast, options.choice != .everything {
-            throw CommandError("OPTIN and OPTOUT are not compatible with BCAST")
+            throw RedisError("OPTIN and OPTOUT are not compatible with BCAST")
         }
-        if wanted.hasBoth { throw CommandError("You can't specify both OPTIN mode and OPTOUT mode") }
+        if wanted.hasBoth { throw RedisError("You can't specify both OPTIN mode and OPTOUT mode") }
         if let old, old.choice != .everything, options.choice != .everything, old.choice != options.choice {
-            throw CommandError("You can't switch OPTIN/OPTOUT mode " + again)
+            throw RedisError("You can't switch OPTIN/OPTOUT mode " + again)
         }
         if options.isBroadcast { try checkPrefixes(options.prefixes, old?.prefixes ?? []) }
     }
 
-    private func checkPrefixes(_ added: [ByteString], _ old: [ByteString]) throws(CommandError) {
+    private func checkPrefixes(_ added: [ByteString], _ old: [ByteString]) throws(RedisError) {
         guard added.count + old.count <= Limits.trackedPrefixesMaximum else {
-            throw CommandError("a client tracks at most \(Limits.trackedPrefixesMaximum) prefixes")
+            throw RedisError("a client tracks at most \(Limits.trackedPrefixesMaximum) prefixes")
         }
         func overlap(_ a: ByteString, _ b: ByteString) -> Bool {
             zip(a.bytes, b.bytes).allSatisfy { $0 == $1 }
         }
-        func refusal(_ a: ByteString, _ b: ByteString, _ kind: String) -> CommandError {
+        func refusal(_ a: ByteString, _ b: ByteString, _ kind: String) -> RedisError {
             let text =
                 Array("Prefix '".utf8) + a.bytes + Array("' overlaps with \(kind) prefix '".utf8) + b.bytes
-            return CommandError(
+            return RedisError(
                 "", ByteString(text), "'. Prefixes for a single client must not overlap.")
         }
         for (index, prefix) in added.enumerated() {
@@ -120,7 +123,9 @@ extension StateServer {
         client.tracking = nil
         tracking.remove(client.id, prefixes: options.prefixes)
         guard tracking.clients.isEmpty else { return }
-        (keyspace.isTracked, keyspace.isEmptied, keyspace.touched) = (false, false, [])
+        keyspace.isTracked = false
+        keyspace.isEmptied = false
+        keyspace.touched = []
     }
 
     mutating func trackingRedirection() { keyspace.reply.integer(current.redirectionNumber) }
@@ -152,9 +157,9 @@ extension StateServer {
         for prefix in prefixes { keyspace.reply.bulk(prefix) }
     }
 
-    mutating func setCaching() throws(CommandError) {
+    mutating func setCaching() throws(RedisError) {
         guard let options = current.tracking else {
-            throw CommandError(
+            throw RedisError(
                 "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode "
                     + "enabled")
         }
@@ -162,7 +167,7 @@ extension StateServer {
         guard word.isWord("yes") || word.isWord("no") else { throw .syntax }
         let isWanted = word.isWord("yes")
         guard options.choice == (isWanted ? .optIn : .optOut) else {
-            throw CommandError(
+            throw RedisError(
                 isWanted
                     ? "CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
                     : "CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
@@ -176,7 +181,7 @@ extension StateServer {
 
     /// A command has run: of a transaction and a script each one. Who had read what it changed will be told; what it
     /// read is remembered.
-    mutating func track(_ command: Command) {
+    mutating func track(_ command: RedisCommand) {
         settleTouched(by: current)
         guard let options = current.tracking, options.remembersReads, command.flags.contains(.readonly),
             command.group != .scripting
@@ -211,7 +216,7 @@ extension StateServer {
         }
     }
 
-    private func keys(of command: Command) -> [ByteString] {
+    private func keys(of command: RedisCommand) -> [ByteString] {
         let arguments = keyspace.arguments
         let (first, last, step) = command.keys
         if first > 0, first == last { return first < arguments.count ? [arguments[first]] : [] }
@@ -221,13 +226,14 @@ extension StateServer {
                 arguments[$0]
             }
         }
-        return KeySpec.all(command.specs).flatMap { $0.places(in: arguments) ?? [] }.map { arguments[$0] }
+        return KeySpec.all(command.specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
     }
 
     /// - Parameter client: whose command it was; nil: nobody's here.
     private mutating func settleTouched(by client: StateClient?) {
         if keyspace.isEmptied {
-            (keyspace.isEmptied, keyspace.touched) = (false, [])
+            keyspace.isEmptied = false
+            keyspace.touched = []
             tracking.forgetReaders()
             invalidations += tracking.clients.map { Invalidation(client: $0) }
         }
@@ -249,8 +255,8 @@ extension StateServer {
     private mutating func tell(_ id: ClientID, of key: ByteString) {
         if let options = clients[id]?.tracking, options.isBroadcast {
             let prefix = options.prefixes.first { key.starts(with: $0.bytes) } ?? .empty
-            if let place = broadcasts[id]?[prefix] {
-                if invalidations[place].keys?.last != key { invalidations[place].keys?.append(key) }
+            if let position = broadcasts[id]?[prefix] {
+                if invalidations[position].keys?.last != key { invalidations[position].keys?.append(key) }
                 return
             }
             broadcasts[id, default: [:]][prefix] = invalidations.count

@@ -3,14 +3,14 @@
 import Primitives
 
 extension StateServer {
-    mutating func multi() throws(CommandError) {
-        guard current.transaction == nil else { throw CommandError("MULTI calls can not be nested") }
+    mutating func multi() throws(RedisError) {
+        guard current.transaction == nil else { throw RedisError("MULTI calls can not be nested") }
         current.transaction = StateClient.Transaction()
         keyspace.reply.ok()
     }
 
-    mutating func discard() throws(CommandError) {
-        guard current.transaction != nil else { throw CommandError("DISCARD without MULTI") }
+    mutating func discard() throws(RedisError) {
+        guard current.transaction != nil else { throw RedisError("DISCARD without MULTI") }
         endTransaction(current)
         keyspace.reply.ok()
     }
@@ -21,7 +21,7 @@ extension StateServer {
     }
 
     /// A command within MULTI waits for EXEC.
-    mutating func queue(_ command: Command) {
+    mutating func queue(_ command: RedisCommand) {
         let bytes = keyspace.arguments.reduce(64) { $0 + $1.count + 48 }
         let total = (current.transaction?.bytes ?? 0) + bytes
         guard total <= Limits.stateTransactionBytesMaximum else {
@@ -36,14 +36,14 @@ extension StateServer {
         keyspace.reply.raw("+QUEUED\r\n")
     }
 
-    mutating func exec() throws(CommandError) {
+    mutating func exec() throws(RedisError) {
         let client = current
-        guard let transaction = client.transaction else { throw CommandError("EXEC without MULTI") }
+        guard let transaction = client.transaction else { throw RedisError("EXEC without MULTI") }
         if hasExpiredWatch(client) { client.isDisturbed = true }
         let isDisturbed = client.isDisturbed
         endTransaction(client)
         if transaction.hasFailed {
-            throw CommandError(
+            throw RedisError(
                 coded: "EXECABORT Transaction discarded because of previous errors.")
         }
         if isDisturbed { return keyspace.reply.nullArray() }
@@ -52,7 +52,7 @@ extension StateServer {
         let own = keyspace.arguments
         for (command, arguments) in transaction.calls {
             keyspace.arguments = arguments
-            do throws(CommandError) {
+            do throws(RedisError) {
                 if isGuarded { try admitToUser(command, isInExec: true) }
                 call(command)
             } catch {
@@ -60,17 +60,18 @@ extension StateServer {
                 keyspace.reply.error(error.text)
             }
         }
-        (keyspace.mayWait, keyspace.arguments) = (true, own)
+        keyspace.mayWait = true
+        keyspace.arguments = own
     }
 
-    mutating func watch() throws(CommandError) {
-        guard current.transaction == nil else { throw CommandError("WATCH inside MULTI is not allowed") }
+    mutating func watch() throws(RedisError) {
+        guard current.transaction == nil else { throw RedisError("WATCH inside MULTI is not allowed") }
         let database = keyspace.selected
-        for place in 1..<keyspace.arguments.count where !current.isDisturbed {
-            let key = keyspace.arguments[place]
+        for index in 1..<keyspace.arguments.count where !current.isDisturbed {
+            let key = keyspace.arguments[index]
             if current.watched.contains(where: { $0.database == database && $0.key == key }) { continue }
             guard current.watched.count < Limits.stateWatchedKeysMaximum else {
-                throw CommandError("a client watches at most \(Limits.stateWatchedKeysMaximum) keys")
+                throw RedisError("a client watches at most \(Limits.stateWatchedKeysMaximum) keys")
             }
             current.watched.append((database, key))
             var watches = keyspace.databases[database].watched[key] ?? []

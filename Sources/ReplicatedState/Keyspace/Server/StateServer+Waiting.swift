@@ -31,7 +31,7 @@ extension StateServer {
         if case .ask = blocked.wait.purpose {
             // It was answered otherwise.
             if !client.postponed.isEmpty { client.postponed.removeFirst() }
-            client.patience = nil
+            client.waitDeadline = nil
         }
         if client.isClosing { woken.append(client.id) } else { goOn(client) }
     }

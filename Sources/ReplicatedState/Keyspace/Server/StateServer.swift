@@ -32,7 +32,7 @@ package struct StateServer {
     package var scripts: ScriptCache
     let table = CommandTable.standard
     /// The last command that was looked up, and the word that it was looked up by.
-    var called: (word: ByteString, command: Command)
+    var called: (word: ByteString, command: RedisCommand)
 
     /// Never walked in its own order, which isn't the same twice.
     var clients: [ClientID: StateClient] = [:]
@@ -90,7 +90,7 @@ package struct StateServer {
     var isGuarded = false
     /// The clock at the end of the last command, and the nanoseconds from which on a command isn't only counted.
     var tick: UInt64 = 0
-    var observedSpan = UInt64.max
+    var observedDuration = UInt64.max
     /// When a pause ends, or idle connections are looked for.
     var alarm: MonotonicTime?
 
@@ -196,7 +196,7 @@ package struct StateServer {
             if expiresActively, let expiry = keyspace.nextExpiry {
                 // A key is gone in the millisecond after its last.
                 let wait = UInt64(clamping: expiry &+ 1 &- now.wall.milliseconds)
-                let limit = UInt64(Limits.stateExpiryLookSpan.milliseconds)
+                let limit = UInt64(Limits.stateExpiryCheckInterval.milliseconds)
                 let time = now.monotonic + .milliseconds(min(wait, limit))
                 next = min(next ?? time, time)
             }
@@ -326,7 +326,7 @@ package struct StateHooks {
     package var lastSnapshot: () -> WallTime? = { nil }
     package var scriptEngine: (any ScriptEngine)?
     /// DEBUG SLEEP, where a test wants it.
-    package var sleep: (MonotonicTime.Span) -> Void = { _ in }
+    package var sleep: (MonotonicTime.Duration) -> Void = { _ in }
     /// A message was published here, and goes to the other replicas' subscribers too.
     package var published: (_ channel: ByteString, _ message: ByteString) -> Void = { _, _ in }
 

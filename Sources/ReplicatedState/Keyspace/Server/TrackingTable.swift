@@ -100,9 +100,9 @@ struct TrackingTable {
             itemCount += 1
             return
         }
-        let place = readers[index].value.partitioningIndex { $0 >= client }
-        if place < readers[index].value.count, readers[index].value[place] == client { return }
-        readers[index].value.insert(client, at: place)
+        let position = readers[index].value.partitioningIndex { $0 >= client }
+        if position < readers[index].value.count, readers[index].value[position] == client { return }
+        readers[index].value.insert(client, at: position)
         itemCount += 1
     }
 
@@ -141,7 +141,8 @@ struct TrackingTable {
 extension [ClientID] {
     /// The first place from which on `isBehind` holds.
     fileprivate func partitioningIndex(_ isBehind: (ClientID) -> Bool) -> Int {
-        var (low, high) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle = (low + high) / 2
             if isBehind(self[middle]) { high = middle } else { low = middle + 1 }

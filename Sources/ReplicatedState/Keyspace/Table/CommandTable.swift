@@ -1,9 +1,9 @@
 /// Every command that there is, found by its name.
 struct CommandTable: Sendable {
     /// In the order of the table.
-    let commands: [Command]
+    let commands: [RedisCommand]
     /// Each command, followed by its subcommands.
-    let numbered: [Command]
+    let numbered: [RedisCommand]
     /// Open addressing: an index into `commands`, or -1.
     private let slots: [Int16]
 
@@ -15,7 +15,7 @@ struct CommandTable: Sendable {
                 connection, [users], server, observers, scripting, functions, streams, clusters, geo, mesh,
             ].joined()))
 
-    private init(_ commands: [Command]) {
+    private init(_ commands: [RedisCommand]) {
         self.commands = commands
         numbered = commands.flatMap { [$0] + $0.subcommands }
         for (number, command) in numbered.enumerated() { command.number = number }
@@ -48,10 +48,10 @@ struct CommandTable: Sendable {
         return nil
     }
 
-    func command(_ name: ByteString) -> Command? { index(of: name).map { commands[$0] } }
+    func command(_ name: ByteString) -> RedisCommand? { index(of: name).map { commands[$0] } }
 
     /// `get`, or `config|get`.
-    func named(_ name: ByteString) -> Command? {
+    func named(_ name: ByteString) -> RedisCommand? {
         let parts = name.bytes.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false)
         guard let first = parts.first, let command = command(ByteString(Array(first))) else { return nil }
         guard parts.count > 1 else { return command }
@@ -59,7 +59,7 @@ struct CommandTable: Sendable {
     }
 
     /// The command or subcommand that a call names, whatever its other words are.
-    func command(calledBy words: ContiguousArray<ByteString>) -> Command? {
+    func command(calledBy words: ContiguousArray<ByteString>) -> RedisCommand? {
         guard let command = command(words[0]) else { return nil }
         return command.subcommands.isEmpty || words.count == 1 ? command : command.subcommand(words[1])
     }

@@ -1,165 +1,166 @@
 // Rows of the command table: users, functions, and what watches the server.
 
-extension Command {
+extension RedisCommand {
     /// A row of a command that only administrators call.
     fileprivate static func admin(
         _ name: String, _ arity: Int, _ since: String, _ flags: Flags = [.noscript], _ summary: String,
-        _ body: @escaping @Sendable (inout StateServer) throws(CommandError) -> Void
-    ) -> Command {
-        Command(
+        _ body: @escaping @Sendable (inout StateServer) throws(RedisError) -> Void
+    ) -> RedisCommand {
+        RedisCommand(
             name, arity, .server, since, flags.union([.admin, .loading, .stale]), acl: "admin slow dangerous",
             summary, .server(body))
     }
 
     /// A command with these subcommands, and with HELP.
     fileprivate static func container(
-        _ name: String, _ group: Group, _ since: String, _ summary: String, _ subcommands: [Command]
-    ) -> Command {
-        let help = Command(
+        _ name: String, _ group: Group, _ since: String, _ summary: String, _ subcommands: [RedisCommand]
+    ) -> RedisCommand {
+        let help = RedisCommand(
             name + "|help", 2, group, since, [.loading, .stale],
             acl: group == .scripting ? "slow scripting" : "slow",
-            "List the subcommands", .server { s throws(CommandError) in s.help(name) })
-        return Command(name, -2, group, since, [], acl: "slow", summary, .container, subcommands + [help])
+            "List the subcommands", .server { s throws(RedisError) in s.help(name) })
+        return RedisCommand(
+            name, -2, group, since, [], acl: "slow", summary, .container, subcommands + [help])
     }
 }
 
 extension CommandTable {
-    static let users: Command = .container(
+    static let users: RedisCommand = .container(
         "acl", .server, "6.0.0", "Users and their permissions",
         [
-            Command(
+            RedisCommand(
                 "acl|cat", -2, .server, "6.0.0", [.noscript, .loading, .stale], acl: "slow",
                 "List the categories, or the commands of one",
-                .server { s throws(CommandError) in try s.listCategories() }),
+                .server { s throws(RedisError) in try s.listCategories() }),
             .admin(
                 "acl|deluser", -3, "6.0.0", [.noscript, .writesCatalog],
                 "Remove users and end their connections"
             ) {
-                s throws(CommandError) in try s.deleteUsers()
+                s throws(RedisError) in try s.deleteUsers()
             },
             .admin(
                 "acl|dryrun", -4, "7.0.0", [.noscript, .readsCatalog], "Tell whether a user may make a call"
             ) {
-                s throws(CommandError) in try s.dryRun()
+                s throws(RedisError) in try s.dryRun()
             },
-            Command(
+            RedisCommand(
                 "acl|genpass", -2, .server, "6.0.0", [.noscript, .loading, .stale], acl: "slow",
-                "Make a random password", .server { s throws(CommandError) in try s.generatePassword() }),
+                "Make a random password", .server { s throws(RedisError) in try s.generatePassword() }),
             .admin("acl|getuser", 3, "6.0.0", [.noscript, .readsCatalog], "Describe a user") {
-                s throws(CommandError) in s.describeUser()
+                s throws(RedisError) in s.describeUser()
             },
             .admin("acl|list", 2, "6.0.0", [.noscript, .readsCatalog], "List the users with their rules") {
-                s throws(CommandError) in s.listUsers(withRules: true)
+                s throws(RedisError) in s.listUsers(withRules: true)
             },
             .admin("acl|load", 2, "6.0.0", [.noscript], "Answered with an error: there is no file of users") {
-                s throws(CommandError) in try s.refuseUserFile()
+                s throws(RedisError) in try s.refuseUserFile()
             },
             .admin(
                 "acl|log", -2, "6.0.0", [.noscript], "List the calls and passwords that this replica refused"
             ) {
-                s throws(CommandError) in try s.listDenials()
+                s throws(RedisError) in try s.listDenials()
             },
             .admin("acl|save", 2, "6.0.0", [.noscript], "Answered with an error: users are stored at once") {
-                s throws(CommandError) in try s.refuseUserFile()
+                s throws(RedisError) in try s.refuseUserFile()
             },
             .admin("acl|setuser", -3, "6.0.0", [.noscript, .writesCatalog], "Make or change a user") {
-                s throws(CommandError) in try s.setUser()
+                s throws(RedisError) in try s.setUser()
             },
             .admin("acl|users", 2, "6.0.0", [.noscript, .readsCatalog], "List the users' names") {
-                s throws(CommandError) in s.listUsers(withRules: false)
+                s throws(RedisError) in s.listUsers(withRules: false)
             },
-            Command(
+            RedisCommand(
                 "acl|whoami", 2, .server, "6.0.0", [.noscript, .loading, .stale], acl: "slow",
-                "Tell the connection's user", .server { s throws(CommandError) in s.whoAmI() }),
+                "Tell the connection's user", .server { s throws(RedisError) in s.whoAmI() }),
         ])
 
-    static let observers: [Command] = [
+    static let observers: [RedisCommand] = [
         .container(
             "latency", .server, "2.8.13", "Commands that took `latency-monitor-threshold` or longer",
             [
                 .admin(
                     "latency|history", 3, "2.8.13", [.noscript], "List an event's longest time of each second"
                 ) {
-                    s throws(CommandError) in s.listLatencyHistory()
+                    s throws(RedisError) in s.listLatencyHistory()
                 },
                 .admin(
                     "latency|latest", 2, "2.8.13", [.noscript], "List the events `command` and `fast-command`"
                 ) {
-                    s throws(CommandError) in s.listLatencies()
+                    s throws(RedisError) in s.listLatencies()
                 },
                 .admin("latency|reset", -2, "2.8.13", [.noscript], "Forget events") {
-                    s throws(CommandError) in s.resetLatencies()
+                    s throws(RedisError) in s.resetLatencies()
                 },
             ]),
         .admin("monitor", 1, "1.0.0", [.noscript], "Show each command of this replica's clients") {
-            s throws(CommandError) in try s.monitor()
+            s throws(RedisError) in try s.monitor()
         },
         .container(
             "slowlog", .server, "2.2.12", "Commands that took `slowlog-log-slower-than` or longer",
             [
                 .admin("slowlog|get", -2, "2.2.12", [], "List the newest slow commands") {
-                    s throws(CommandError) in try s.listSlowCalls()
+                    s throws(RedisError) in try s.listSlowCalls()
                 },
                 .admin("slowlog|len", 2, "2.2.12", [], "Count the slow commands") {
-                    s throws(CommandError) in s.countSlowCalls()
+                    s throws(RedisError) in s.countSlowCalls()
                 },
                 .admin("slowlog|reset", 2, "2.2.12", [], "Forget the slow commands") {
-                    s throws(CommandError) in s.resetSlowCalls()
+                    s throws(RedisError) in s.resetSlowCalls()
                 },
             ]),
     ]
 
-    static let functions: [Command] = [
-        Command(
+    static let functions: [RedisCommand] = [
+        RedisCommand(
             "fcall", -3, .scripting, "7.0.0",
             [.noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys, .needsLeader],
             specs: "RW access update @2 #0:1:1", acl: "slow scripting", conditional: .always,
             "Call a function",
-            .server { s throws(CommandError) in try s.callFunction(isReadOnly: false) }),
-        Command(
+            .server { s throws(RedisError) in try s.callFunction(isReadOnly: false) }),
+        RedisCommand(
             "fcall_ro", -3, .scripting, "7.0.0",
             [.readonly, .noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RO access @2 #0:1:1", acl: "slow scripting",
             "Call a function that has the flag `no-writes`",
-            .server { s throws(CommandError) in try s.callFunction(isReadOnly: true) }),
+            .server { s throws(RedisError) in try s.callFunction(isReadOnly: true) }),
         .container(
             "function", .scripting, "7.0.0", "Libraries of functions",
             [
-                Command(
+                RedisCommand(
                     "function|delete", 3, .scripting, "7.0.0", [.write, .noscript],
                     acl: "write slow scripting",
-                    "Remove a library", .server { s throws(CommandError) in try s.deleteLibrary() }),
-                Command(
+                    "Remove a library", .server { s throws(RedisError) in try s.deleteLibrary() }),
+                RedisCommand(
                     "function|dump", 2, .scripting, "7.0.0", [.noscript, .readsCatalog],
                     acl: "slow scripting",
                     "Return all libraries as one payload",
-                    .server { s throws(CommandError) in s.dumpFunctions() }),
-                Command(
+                    .server { s throws(RedisError) in s.dumpFunctions() }),
+                RedisCommand(
                     "function|flush", -2, .scripting, "7.0.0", [.write, .noscript],
                     acl: "write slow scripting",
                     tips: "request_policy:all_shards response_policy:all_succeeded", "Remove all libraries",
-                    .server { s throws(CommandError) in try s.flushFunctions() }),
-                Command(
+                    .server { s throws(RedisError) in try s.flushFunctions() }),
+                RedisCommand(
                     "function|kill", 2, .scripting, "7.0.0", [.noscript, .allowBusy], acl: "slow scripting",
                     "Answered with NOTBUSY: a function ends at its limits",
-                    .server { s throws(CommandError) in try s.killScript() }),
-                Command(
+                    .server { s throws(RedisError) in try s.killScript() }),
+                RedisCommand(
                     "function|list", -2, .scripting, "7.0.0", [.noscript, .readsCatalog],
                     acl: "slow scripting",
                     tips: "nondeterministic_output_order", "List the libraries with their functions",
-                    .server { s throws(CommandError) in try s.listFunctions() }),
-                Command(
+                    .server { s throws(RedisError) in try s.listFunctions() }),
+                RedisCommand(
                     "function|load", -3, .scripting, "7.0.0", [.write, .denyoom, .noscript],
                     acl: "write slow scripting", "Store a library",
-                    .server { s throws(CommandError) in try s.loadLibrary() }),
-                Command(
+                    .server { s throws(RedisError) in try s.loadLibrary() }),
+                RedisCommand(
                     "function|restore", -3, .scripting, "7.0.0", [.write, .denyoom, .noscript],
                     acl: "write slow scripting", "Store the libraries of a payload",
-                    .server { s throws(CommandError) in try s.restoreFunctions() }),
-                Command(
+                    .server { s throws(RedisError) in try s.restoreFunctions() }),
+                RedisCommand(
                     "function|stats", 2, .scripting, "7.0.0", [.noscript, .allowBusy, .readsCatalog],
                     acl: "slow scripting", "Count libraries and functions",
-                    .server { s throws(CommandError) in s.countFunctions() }),
+                    .server { s throws(RedisError) in s.countFunctions() }),
             ]),
     ]
 }

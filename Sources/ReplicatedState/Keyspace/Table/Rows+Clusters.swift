@@ -1,22 +1,22 @@
 // Rows of the command table: there is no cluster, and clients hear so.
 
 extension CommandTable {
-    static let clusters: [Command] = [
-        Command(
+    static let clusters: [RedisCommand] = [
+        RedisCommand(
             "asking", 1, .cluster, "3.0.0", [.fast], acl: "fast connection",
             "Answered with an error: there is no cluster",
-            .server { s throws(CommandError) in try s.refuseCluster() }),
-        Command(
+            .server { s throws(RedisError) in try s.refuseCluster() }),
+        RedisCommand(
             "cluster", -2, .cluster, "3.0.0", [.stale, .noscript], acl: "slow",
             "Answered with an error: there is no cluster",
-            .server { s throws(CommandError) in try s.refuseCluster() }),
-        Command(
+            .server { s throws(RedisError) in try s.refuseCluster() }),
+        RedisCommand(
             "readonly", 1, .cluster, "3.0.0", [.loading, .stale, .fast], acl: "fast connection",
             "Answered with an error: there is no cluster",
-            .server { s throws(CommandError) in try s.refuseCluster() }),
-        Command(
+            .server { s throws(RedisError) in try s.refuseCluster() }),
+        RedisCommand(
             "readwrite", 1, .cluster, "3.0.0", [.loading, .stale, .fast], acl: "fast connection",
             "Answered with an error: there is no cluster",
-            .server { s throws(CommandError) in try s.refuseCluster() }),
+            .server { s throws(RedisError) in try s.refuseCluster() }),
     ]
 }

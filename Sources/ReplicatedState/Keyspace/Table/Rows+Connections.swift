@@ -1,112 +1,112 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let connection: [Command] = [
-        Command(
+    static let connection: [RedisCommand] = [
+        RedisCommand(
             "auth", -2, .connection, "1.0.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
             acl: "fast connection", "Authenticate to the server",
-            .server { s throws(CommandError) in try s.authenticate() }),
-        Command(
+            .server { s throws(RedisError) in try s.authenticate() }),
+        RedisCommand(
             "client", -2, .connection, "2.4.0", [], acl: "slow",
             "A container for client connection commands", .container,
             [
-                Command(
+                RedisCommand(
                     "client|caching", 3, .connection, "6.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection",
                     "Instruct the server about tracking or not keys in the next request",
-                    .server { s throws(CommandError) in try s.setCaching() }),
-                Command(
+                    .server { s throws(RedisError) in try s.setCaching() }),
+                RedisCommand(
                     "client|getname", 2, .connection, "2.6.9", [.noscript, .loading, .stale],
                     acl: "slow connection", "Get the current connection name",
-                    .server { s throws(CommandError) in s.clientName() }),
-                Command(
+                    .server { s throws(RedisError) in s.clientName() }),
+                RedisCommand(
                     "client|getredir", 2, .connection, "6.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Get tracking notifications redirection client ID if any",
-                    .server { s throws(CommandError) in s.trackingRedirection() }),
-                Command(
+                    .server { s throws(RedisError) in s.trackingRedirection() }),
+                RedisCommand(
                     "client|help", 2, .connection, "5.0.0", [.loading, .stale], acl: "slow connection",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("client") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("client") }),
+                RedisCommand(
                     "client|id", 2, .connection, "5.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Returns the client ID for the current connection",
-                    .server { s throws(CommandError) in s.clientID() }),
-                Command(
+                    .server { s throws(RedisError) in s.clientID() }),
+                RedisCommand(
                     "client|info", 2, .connection, "6.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection", tips: "nondeterministic_output",
                     "Returns information about the current client connection.",
-                    .server { s throws(CommandError) in s.clientInfo() }),
-                Command(
+                    .server { s throws(RedisError) in s.clientInfo() }),
+                RedisCommand(
                     "client|kill", -3, .connection, "2.4.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection", "Kill the connection of a client",
-                    .server { s throws(CommandError) in try s.killClients() }),
-                Command(
+                    .server { s throws(RedisError) in try s.killClients() }),
+                RedisCommand(
                     "client|list", -2, .connection, "2.4.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection", tips: "nondeterministic_output",
                     "Get the list of client connections",
-                    .server { s throws(CommandError) in try s.listClients() }),
-                Command(
+                    .server { s throws(RedisError) in try s.listClients() }),
+                RedisCommand(
                     "client|no-evict", 3, .connection, "7.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
                     "Set client eviction mode for the current connection",
-                    .server { s throws(CommandError) in try s.setClientEviction() }),
-                Command(
+                    .server { s throws(RedisError) in try s.setClientEviction() }),
+                RedisCommand(
                     "client|pause", -3, .connection, "2.9.50", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
                     "Hold the commands of this replica's clients for a time",
-                    .server { s throws(CommandError) in try s.pauseClients() }),
-                Command(
+                    .server { s throws(RedisError) in try s.pauseClients() }),
+                RedisCommand(
                     "client|reply", 3, .connection, "3.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Instruct the server whether to reply to commands",
-                    .server { s throws(CommandError) in try s.setClientReplies() }),
-                Command(
+                    .server { s throws(RedisError) in try s.setClientReplies() }),
+                RedisCommand(
                     "client|setinfo", 4, .connection, "7.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection",
                     "Sets information specific to the client or connection",
-                    .server { s throws(CommandError) in try s.setClientInfo() }),
-                Command(
+                    .server { s throws(RedisError) in try s.setClientInfo() }),
+                RedisCommand(
                     "client|setname", 3, .connection, "2.6.9", [.noscript, .loading, .stale],
                     acl: "slow connection", "Set the current connection name",
-                    .server { s throws(CommandError) in try s.setClientName() }),
-                Command(
+                    .server { s throws(RedisError) in try s.setClientName() }),
+                RedisCommand(
                     "client|tracking", -3, .connection, "6.0.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Enable or disable server assisted client side caching support",
-                    .server { s throws(CommandError) in try s.setTracking() }),
-                Command(
+                    .server { s throws(RedisError) in try s.setTracking() }),
+                RedisCommand(
                     "client|trackinginfo", 2, .connection, "6.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection",
                     "Return information about server assisted client side caching for the current connection",
-                    .server { s throws(CommandError) in s.trackingInfo() }),
-                Command(
+                    .server { s throws(RedisError) in s.trackingInfo() }),
+                RedisCommand(
                     "client|unblock", -3, .connection, "5.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection",
                     "Unblock a client blocked in a blocking command from a different connection",
-                    .server { s throws(CommandError) in try s.unblockClient() }),
-                Command(
+                    .server { s throws(RedisError) in try s.unblockClient() }),
+                RedisCommand(
                     "client|unpause", 2, .connection, "6.2.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous connection", "End the pause",
-                    .server { s throws(CommandError) in s.unpauseClients() }),
+                    .server { s throws(RedisError) in s.unpauseClients() }),
             ]),
-        Command(
+        RedisCommand(
             "echo", 2, .connection, "1.0.0", [.loading, .stale, .fast], acl: "fast connection",
-            "Echo the given string", .server { s throws(CommandError) in s.echo() }),
-        Command(
+            "Echo the given string", .server { s throws(RedisError) in s.echo() }),
+        RedisCommand(
             "hello", -1, .connection, "6.0.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
             acl: "fast connection", "Handshake with Redis",
-            .server { s throws(CommandError) in try s.hello() }),
-        Command(
+            .server { s throws(RedisError) in try s.hello() }),
+        RedisCommand(
             "ping", -1, .connection, "1.0.0", [.fast], acl: "fast connection",
             tips: "request_policy:all_shards response_policy:all_succeeded", "Ping the server",
-            .server { s throws(CommandError) in try s.ping() }),
-        Command(
+            .server { s throws(RedisError) in try s.ping() }),
+        RedisCommand(
             "quit", -1, .connection, "1.0.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
-            acl: "fast connection", "Close the connection", .server { s throws(CommandError) in s.quit() }),
-        Command(
+            acl: "fast connection", "Close the connection", .server { s throws(RedisError) in s.quit() }),
+        RedisCommand(
             "reset", 1, .connection, "6.2.0", [.noscript, .loading, .stale, .fast, .noAuth, .allowBusy],
-            acl: "fast connection", "Reset the connection", .server { s throws(CommandError) in s.reset() }),
-        Command(
+            acl: "fast connection", "Reset the connection", .server { s throws(RedisError) in s.reset() }),
+        RedisCommand(
             "select", 2, .connection, "1.0.0", [.loading, .stale, .fast], acl: "fast connection",
             "Change the selected database for the current connection",
-            .server { s throws(CommandError) in try s.select() }),
+            .server { s throws(RedisError) in try s.select() }),
     ]
 }

@@ -1,77 +1,77 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let hashes: [Command] = [
-        Command(
+    static let hashes: [RedisCommand] = [
+        RedisCommand(
             "hdel", -3, .hash, "2.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write hash fast", "Delete one or more hash fields",
-            .data { k throws(CommandError) in try k.deleteFields() }),
-        Command(
+            .data { k throws(RedisError) in try k.deleteFields() }),
+        RedisCommand(
             "hexists", 3, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read hash fast", "Determine if a hash field exists",
-            .data { k throws(CommandError) in try k.hasField() }),
-        Command(
+            .data { k throws(RedisError) in try k.hasField() }),
+        RedisCommand(
             "hget", 3, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash fast", "Get the value of a hash field",
-            .data { k throws(CommandError) in try k.getField() }),
-        Command(
+            .data { k throws(RedisError) in try k.getField() }),
+        RedisCommand(
             "hgetall", 2, .hash, "2.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output_order",
             "Get all the fields and values in a hash",
-            .data { k throws(CommandError) in try k.allFields(names: true, values: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.allFields(names: true, values: true) }),
+        RedisCommand(
             "hincrby", 4, .hash, "2.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write hash fast",
             "Increment the integer value of a hash field by the given number",
-            .data { k throws(CommandError) in try k.increaseField() }),
-        Command(
+            .data { k throws(RedisError) in try k.increaseField() }),
+        RedisCommand(
             "hincrbyfloat", 4, .hash, "2.6.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write hash fast",
             "Increment the float value of a hash field by the given amount",
-            .data { k throws(CommandError) in try k.increaseFieldByFloat() }),
-        Command(
+            .data { k throws(RedisError) in try k.increaseFieldByFloat() }),
+        RedisCommand(
             "hkeys", 2, .hash, "2.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output_order", "Get all the fields in a hash",
-            .data { k throws(CommandError) in try k.allFields(names: true, values: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.allFields(names: true, values: false) }),
+        RedisCommand(
             "hlen", 2, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read hash fast", "Get the number of fields in a hash",
-            .data { k throws(CommandError) in try k.countFields() }),
-        Command(
+            .data { k throws(RedisError) in try k.countFields() }),
+        RedisCommand(
             "hmget", -3, .hash, "2.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash fast", "Get the values of all the given hash fields",
-            .data { k throws(CommandError) in try k.getFields() }),
-        Command(
+            .data { k throws(RedisError) in try k.getFields() }),
+        RedisCommand(
             "hmset", -4, .hash, "2.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write hash fast",
             "Set multiple hash fields to multiple values",
-            .data { k throws(CommandError) in try k.setFields(repliesOK: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.setFields(repliesOK: true) }),
+        RedisCommand(
             "hrandfield", -2, .hash, "6.2.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output",
             "Get one or multiple random fields from a hash",
-            .data { k throws(CommandError) in try k.anyFields() }),
-        Command(
+            .data { k throws(RedisError) in try k.anyFields() }),
+        RedisCommand(
             "hscan", -3, .hash, "2.8.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output",
             "Incrementally iterate hash fields and associated values",
-            .data { k throws(CommandError) in try k.scanHash() }),
-        Command(
+            .data { k throws(RedisError) in try k.scanHash() }),
+        RedisCommand(
             "hset", -4, .hash, "2.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write hash fast", "Set the string value of a hash field",
-            .data { k throws(CommandError) in try k.setFields(repliesOK: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.setFields(repliesOK: false) }),
+        RedisCommand(
             "hsetnx", 4, .hash, "2.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write hash fast", conditional: .always,
             "Set the value of a hash field, only if the field does not exist",
-            .data { k throws(CommandError) in try k.setNewField() }),
-        Command(
+            .data { k throws(RedisError) in try k.setNewField() }),
+        RedisCommand(
             "hstrlen", 3, .hash, "3.2.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read hash fast", "Get the length of the value of a hash field",
-            .data { k throws(CommandError) in try k.fieldLength() }),
-        Command(
+            .data { k throws(RedisError) in try k.fieldLength() }),
+        RedisCommand(
             "hvals", 2, .hash, "2.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read hash slow", tips: "nondeterministic_output_order", "Get all the values in a hash",
-            .data { k throws(CommandError) in try k.allFields(names: false, values: true) }),
+            .data { k throws(RedisError) in try k.allFields(names: false, values: true) }),
     ]
 }

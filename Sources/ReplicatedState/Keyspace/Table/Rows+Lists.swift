@@ -1,110 +1,110 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let lists: [Command] = [
-        Command(
+    static let lists: [RedisCommand] = [
+        RedisCommand(
             "blmove", 6, .list, "6.2.0", [.write, .denyoom, .noscript, .blocking], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write list slow blocking",
             conditional: .always,
             "Pop an element from a list, push it to another list and return it; or block until one is available",
-            .data { k throws(CommandError) in try k.waitToMove() }),
-        Command(
+            .data { k throws(RedisError) in try k.waitToMove() }),
+        RedisCommand(
             "blmpop", -5, .list, "7.0.0", [.write, .blocking, .movableKeys],
             specs: "RW access delete @2 #0:1:1", acl: "write list slow blocking", conditional: .always,
             "Pop elements from a list, or block until one is available",
-            .data { k throws(CommandError) in try k.popFromFirst(countAt: 2) }),
-        Command(
+            .data { k throws(RedisError) in try k.popFromFirst(countAt: 2) }),
+        RedisCommand(
             "blpop", -3, .list, "2.0.0", [.write, .noscript, .blocking], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write list slow blocking", conditional: .always,
             "Remove and get the first element in a list, or block until one is available",
-            .data { k throws(CommandError) in try k.waitToPop(.left) }),
-        Command(
+            .data { k throws(RedisError) in try k.waitToPop(.left) }),
+        RedisCommand(
             "brpop", -3, .list, "2.0.0", [.write, .noscript, .blocking], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write list slow blocking", conditional: .always,
             "Remove and get the last element in a list, or block until one is available",
-            .data { k throws(CommandError) in try k.waitToPop(.right) }),
-        Command(
+            .data { k throws(RedisError) in try k.waitToPop(.right) }),
+        RedisCommand(
             "brpoplpush", 4, .list, "2.2.0", [.write, .denyoom, .noscript, .blocking], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write list slow blocking",
             conditional: .always,
             "Pop an element from a list, push it to another list and return it; or block until one is available",
-            .data { k throws(CommandError) in try k.waitToMoveRightLeft() }),
-        Command(
+            .data { k throws(RedisError) in try k.waitToMoveRightLeft() }),
+        RedisCommand(
             "lindex", 3, .list, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Get an element from a list by its index",
-            .data { k throws(CommandError) in try k.elementAt() }),
-        Command(
+            .data { k throws(RedisError) in try k.elementAt() }),
+        RedisCommand(
             "linsert", 5, .list, "2.2.0", [.write, .denyoom], keys: (1, 1, 1), specs: "RW insert @1 0:1:0",
             acl: "write list slow", "Insert an element before or after another element in a list",
-            .data { k throws(CommandError) in try k.insertElement() }),
-        Command(
+            .data { k throws(RedisError) in try k.insertElement() }),
+        RedisCommand(
             "llen", 2, .list, "1.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read list fast", "Get the length of a list",
-            .data { k throws(CommandError) in try k.listLength() }),
-        Command(
+            .data { k throws(RedisError) in try k.listLength() }),
+        RedisCommand(
             "lmove", 5, .list, "6.2.0", [.write, .denyoom], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write list slow",
             conditional: .always, "Pop an element from a list, push it to another list and return it",
-            .data { k throws(CommandError) in try k.moveElement() }),
-        Command(
+            .data { k throws(RedisError) in try k.moveElement() }),
+        RedisCommand(
             "lmpop", -4, .list, "7.0.0", [.write, .movableKeys], specs: "RW access delete @1 #0:1:1",
             acl: "write list slow", conditional: .always, "Pop elements from a list",
-            .data { k throws(CommandError) in try k.popFromFirst(countAt: 1) }),
-        Command(
+            .data { k throws(RedisError) in try k.popFromFirst(countAt: 1) }),
+        RedisCommand(
             "lpop", -2, .list, "1.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write list fast", conditional: .always,
             "Remove and get the first elements in a list",
-            .data { k throws(CommandError) in try k.pop(.left) }),
-        Command(
+            .data { k throws(RedisError) in try k.pop(.left) }),
+        RedisCommand(
             "lpos", -3, .list, "6.0.6", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Return the index of matching elements on a list",
-            .data { k throws(CommandError) in try k.position() }),
-        Command(
+            .data { k throws(RedisError) in try k.position() }),
+        RedisCommand(
             "lpush", -3, .list, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast",
             "Prepend one or multiple elements to a list",
-            .data { k throws(CommandError) in try k.push(.left, onlyExisting: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.push(.left, onlyExisting: false) }),
+        RedisCommand(
             "lpushx", -3, .list, "2.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast", conditional: .always,
             "Prepend an element to a list, only if the list exists",
-            .data { k throws(CommandError) in try k.push(.left, onlyExisting: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.push(.left, onlyExisting: true) }),
+        RedisCommand(
             "lrange", 4, .list, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Get a range of elements from a list",
-            .data { k throws(CommandError) in try k.elementRange() }),
-        Command(
+            .data { k throws(RedisError) in try k.elementRange() }),
+        RedisCommand(
             "lrem", 4, .list, "1.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write list slow", "Remove elements from a list",
-            .data { k throws(CommandError) in try k.removeElements() }),
-        Command(
+            .data { k throws(RedisError) in try k.removeElements() }),
+        RedisCommand(
             "lset", 4, .list, "1.0.0", [.write, .denyoom], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
             acl: "write list slow", "Set the value of an element in a list by its index",
-            .data { k throws(CommandError) in try k.setElement() }),
-        Command(
+            .data { k throws(RedisError) in try k.setElement() }),
+        RedisCommand(
             "ltrim", 4, .list, "1.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write list slow", "Trim a list to the specified range",
-            .data { k throws(CommandError) in try k.trim() }),
-        Command(
+            .data { k throws(RedisError) in try k.trim() }),
+        RedisCommand(
             "rpop", -2, .list, "1.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write list fast", conditional: .always,
             "Remove and get the last elements in a list",
-            .data { k throws(CommandError) in try k.pop(.right) }),
-        Command(
+            .data { k throws(RedisError) in try k.pop(.right) }),
+        RedisCommand(
             "rpoplpush", 3, .list, "1.2.0", [.write, .denyoom], keys: (1, 2, 1),
             specs: "RW access delete @1 0:1:0 | RW insert @2 0:1:0", acl: "write list slow",
             conditional: .always,
             "Remove the last element in a list, prepend it to another list and return it",
-            .data { k throws(CommandError) in try k.moveElement(from: .right, to: .left) }),
-        Command(
+            .data { k throws(RedisError) in try k.moveElement(from: .right, to: .left) }),
+        RedisCommand(
             "rpush", -3, .list, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast",
             "Append one or multiple elements to a list",
-            .data { k throws(CommandError) in try k.push(.right, onlyExisting: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.push(.right, onlyExisting: false) }),
+        RedisCommand(
             "rpushx", -3, .list, "2.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast", conditional: .always,
             "Append an element to a list, only if the list exists",
-            .data { k throws(CommandError) in try k.push(.right, onlyExisting: true) }),
+            .data { k throws(RedisError) in try k.push(.right, onlyExisting: true) }),
     ]
 }

@@ -1,59 +1,59 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let scripting: [Command] = [
-        Command(
+    static let scripting: [RedisCommand] = [
+        RedisCommand(
             "eval", -3, .scripting, "2.6.0",
             [.noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RW access update @2 #0:1:1", acl: "slow scripting", conditional: .always,
             "Execute a Lua script server side",
-            .server { s throws(CommandError) in try s.evaluate(isReadOnly: false) }),
-        Command(
+            .server { s throws(RedisError) in try s.evaluate(isReadOnly: false) }),
+        RedisCommand(
             "eval_ro", -3, .scripting, "7.0.0",
             [.readonly, .noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RO access @2 #0:1:1", acl: "slow scripting",
             "Execute a read-only Lua script server side",
-            .server { s throws(CommandError) in try s.evaluate(isReadOnly: true) }),
-        Command(
+            .server { s throws(RedisError) in try s.evaluate(isReadOnly: true) }),
+        RedisCommand(
             "evalsha", -3, .scripting, "2.6.0",
             [.noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RW access update @2 #0:1:1", acl: "slow scripting", conditional: .always,
             "Execute a Lua script server side",
-            .server { s throws(CommandError) in try s.evaluateKept(isReadOnly: false) }),
-        Command(
+            .server { s throws(RedisError) in try s.evaluateKept(isReadOnly: false) }),
+        RedisCommand(
             "evalsha_ro", -3, .scripting, "7.0.0",
             [.readonly, .noscript, .stale, .skipMonitor, .noMandatoryKeys, .movableKeys],
             specs: "RO access @2 #0:1:1", acl: "slow scripting",
             "Execute a read-only Lua script server side",
-            .server { s throws(CommandError) in try s.evaluateKept(isReadOnly: true) }),
-        Command(
+            .server { s throws(RedisError) in try s.evaluateKept(isReadOnly: true) }),
+        RedisCommand(
             "script", -2, .scripting, "2.6.0", [], acl: "slow",
             "A container for Lua scripts management commands", .container,
             [
-                Command(
+                RedisCommand(
                     "script|exists", -3, .scripting, "2.6.0", [.noscript], acl: "slow scripting",
                     tips: "request_policy:all_shards response_policy:agg_logical_and",
                     "Check existence of scripts in the script cache.",
-                    .server { s throws(CommandError) in s.haveScripts() }),
-                Command(
+                    .server { s throws(RedisError) in s.haveScripts() }),
+                RedisCommand(
                     "script|flush", -2, .scripting, "2.6.0", [.noscript], acl: "slow scripting",
                     tips: "request_policy:all_nodes response_policy:all_succeeded",
                     "Remove all the scripts from the script cache.",
-                    .server { s throws(CommandError) in try s.flushScripts() }),
-                Command(
+                    .server { s throws(RedisError) in try s.flushScripts() }),
+                RedisCommand(
                     "script|help", 2, .scripting, "5.0.0", [.loading, .stale], acl: "slow scripting",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("script") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("script") }),
+                RedisCommand(
                     "script|kill", 2, .scripting, "2.6.0", [.noscript, .allowBusy], acl: "slow scripting",
                     tips: "request_policy:all_shards response_policy:one_succeeded",
                     "Kill the script currently in execution.",
-                    .server { s throws(CommandError) in try s.killScript() }),
-                Command(
+                    .server { s throws(RedisError) in try s.killScript() }),
+                RedisCommand(
                     "script|load", 3, .scripting, "2.6.0", [.noscript, .stale], acl: "slow scripting",
                     tips: "request_policy:all_nodes response_policy:all_succeeded",
                     "Load the specified Lua script into the script cache.",
-                    .server { s throws(CommandError) in try s.loadScript() }),
+                    .server { s throws(RedisError) in try s.loadScript() }),
             ]),
     ]
 }

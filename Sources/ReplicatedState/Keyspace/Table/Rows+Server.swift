@@ -1,161 +1,161 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let server: [Command] = [
-        Command(
+    static let server: [RedisCommand] = [
+        RedisCommand(
             "bgrewriteaof", 1, .server, "1.0.0", [.admin, .noscript, .noAsyncLoading],
             acl: "admin slow dangerous", "Asynchronously rewrite the append-only file",
-            .server { s throws(CommandError) in try s.rewriteLog() }),
-        Command(
+            .server { s throws(RedisError) in try s.rewriteLog() }),
+        RedisCommand(
             "bgsave", -1, .server, "1.0.0", [.admin, .noscript, .noAsyncLoading], acl: "admin slow dangerous",
             "Asynchronously save the dataset to disk",
-            .server { s throws(CommandError) in try s.saveInBackground() }),
-        Command(
+            .server { s throws(RedisError) in try s.saveInBackground() }),
+        RedisCommand(
             "command", -1, .server, "2.8.13", [.loading, .stale], acl: "slow connection",
             tips: "nondeterministic_output_order", "Get array of Redis command details",
-            .server { s throws(CommandError) in s.describeCommands() },
+            .server { s throws(RedisError) in s.describeCommands() },
             [
-                Command(
+                RedisCommand(
                     "command|count", 2, .server, "2.8.13", [.loading, .stale], acl: "slow connection",
                     "Get total number of Redis commands",
-                    .server { s throws(CommandError) in s.countCommands() }),
-                Command(
+                    .server { s throws(RedisError) in s.countCommands() }),
+                RedisCommand(
                     "command|docs", -2, .server, "7.0.0", [.loading, .stale], acl: "slow connection",
                     tips: "nondeterministic_output_order",
                     "Get array of specific Redis command documentation",
-                    .server { s throws(CommandError) in s.documentCommands() }),
-                Command(
+                    .server { s throws(RedisError) in s.documentCommands() }),
+                RedisCommand(
                     "command|getkeys", -4, .server, "2.8.13", [.loading, .stale], acl: "slow connection",
                     "Extract keys given a full Redis command",
-                    .server { s throws(CommandError) in try s.keysOfCommand() }),
-                Command(
+                    .server { s throws(RedisError) in try s.keysOfCommand() }),
+                RedisCommand(
                     "command|getkeysandflags", -4, .server, "7.0.0", [.loading, .stale],
                     acl: "slow connection", "Extract keys and access flags given a full Redis command",
-                    .server { s throws(CommandError) in try s.keysOfCommand(withFlags: true) }),
-                Command(
+                    .server { s throws(RedisError) in try s.keysOfCommand(withFlags: true) }),
+                RedisCommand(
                     "command|help", 2, .server, "5.0.0", [.loading, .stale], acl: "slow connection",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("command") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("command") }),
+                RedisCommand(
                     "command|info", -2, .server, "2.8.13", [.loading, .stale], acl: "slow connection",
                     tips: "nondeterministic_output_order",
                     "Get array of specific Redis command details, or all when no argument is given.",
-                    .server { s throws(CommandError) in s.describeNamedCommands() }),
-                Command(
+                    .server { s throws(RedisError) in s.describeNamedCommands() }),
+                RedisCommand(
                     "command|list", -2, .server, "7.0.0", [.loading, .stale], acl: "slow connection",
                     tips: "nondeterministic_output_order", "Get an array of Redis command names",
-                    .server { s throws(CommandError) in try s.listCommands() }),
+                    .server { s throws(RedisError) in try s.listCommands() }),
             ]),
-        Command(
+        RedisCommand(
             "config", -2, .server, "2.0.0", [], acl: "slow",
             "A container for server configuration commands", .container,
             [
-                Command(
+                RedisCommand(
                     "config|get", -3, .server, "2.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous", "Get the values of configuration parameters",
-                    .server { s throws(CommandError) in s.getSettings() }),
-                Command(
+                    .server { s throws(RedisError) in s.getSettings() }),
+                RedisCommand(
                     "config|help", 2, .server, "5.0.0", [.loading, .stale], acl: "slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("config") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("config") }),
+                RedisCommand(
                     "config|resetstat", 2, .server, "2.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous", "Reset the stats returned by INFO",
-                    .server { s throws(CommandError) in s.resetStatistics() }),
-                Command(
+                    .server { s throws(RedisError) in s.resetStatistics() }),
+                RedisCommand(
                     "config|rewrite", 2, .server, "2.8.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous",
                     "Rewrite the configuration file with the in memory configuration",
-                    .server { s throws(CommandError) in try s.rewriteSettings() }),
-                Command(
+                    .server { s throws(RedisError) in try s.rewriteSettings() }),
+                RedisCommand(
                     "config|set", -4, .server, "2.0.0", [.admin, .noscript, .loading, .stale],
                     acl: "admin slow dangerous",
                     tips: "request_policy:all_nodes response_policy:all_succeeded",
                     "Set configuration parameters to the given values",
-                    .server { s throws(CommandError) in try s.setSettings() }),
+                    .server { s throws(RedisError) in try s.setSettings() }),
             ]),
-        Command(
+        RedisCommand(
             "dbsize", 1, .server, "1.0.0", [.readonly, .fast], acl: "keyspace read fast",
             tips: "request_policy:all_shards response_policy:agg_sum",
             "Return the number of keys in the selected database",
-            .data { k throws(CommandError) in k.databaseSize() }),
-        Command(
+            .data { k throws(RedisError) in k.databaseSize() }),
+        RedisCommand(
             "debug", -2, .server, "1.0.0", [.admin, .noscript, .loading, .stale],
             acl: "admin slow dangerous", "A container for debugging commands",
-            .server { s throws(CommandError) in try s.debug() }),
-        Command(
+            .server { s throws(RedisError) in try s.debug() }),
+        RedisCommand(
             "flushall", -1, .server, "1.0.0", [.write], acl: "keyspace write slow dangerous",
             tips: "request_policy:all_shards response_policy:all_succeeded",
             "Remove all keys from all databases",
-            .data { k throws(CommandError) in try k.flush(all: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.flush(all: true) }),
+        RedisCommand(
             "flushdb", -1, .server, "1.0.0", [.write], acl: "keyspace write slow dangerous",
             tips: "request_policy:all_shards response_policy:all_succeeded",
             "Remove all keys from the current database",
-            .data { k throws(CommandError) in try k.flush(all: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.flush(all: false) }),
+        RedisCommand(
             "info", -1, .server, "1.0.0", [.loading, .stale], acl: "slow dangerous",
             tips: "nondeterministic_output request_policy:all_shards response_policy:special",
             "Get information and statistics about the server",
-            .server { s throws(CommandError) in s.info() }),
-        Command(
+            .server { s throws(RedisError) in s.info() }),
+        RedisCommand(
             "lastsave", 1, .server, "1.0.0", [.loading, .stale, .fast], acl: "admin fast dangerous",
             tips: "nondeterministic_output", "Get the UNIX time stamp of the last successful save to disk",
-            .server { s throws(CommandError) in s.lastSave() }),
-        Command(
+            .server { s throws(RedisError) in s.lastSave() }),
+        RedisCommand(
             "lolwut", -1, .server, "5.0.0", [.readonly, .fast], acl: "read fast",
             "Tell the version, without a picture",
-            .server { s throws(CommandError) in s.tellVersion() }),
-        Command(
+            .server { s throws(RedisError) in s.tellVersion() }),
+        RedisCommand(
             "memory", -2, .server, "4.0.0", [], acl: "slow", "A container for memory diagnostics commands",
             .container,
             [
-                Command(
+                RedisCommand(
                     "memory|help", 2, .server, "4.0.0", [.loading, .stale], acl: "slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("memory") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("memory") }),
+                RedisCommand(
                     "memory|malloc-stats", 2, .server, "4.0.0", [], acl: "slow",
                     "Tell that the allocator keeps none",
-                    .server { s throws(CommandError) in s.describeAllocator() }),
-                Command(
+                    .server { s throws(RedisError) in s.describeAllocator() }),
+                RedisCommand(
                     "memory|stats", 2, .server, "4.0.0", [], acl: "slow", "Tell what the memory is used for",
-                    .server { s throws(CommandError) in s.describeMemory() }),
-                Command(
+                    .server { s throws(RedisError) in s.describeMemory() }),
+                RedisCommand(
                     "memory|usage", -3, .server, "4.0.0", [.readonly], keys: (2, 2, 1), specs: "RO @2 0:1:0",
                     acl: "read slow", "Estimate the memory usage of a key",
-                    .data { k throws(CommandError) in try k.memoryUsage() }),
+                    .data { k throws(RedisError) in try k.memoryUsage() }),
             ]),
-        Command(
+        RedisCommand(
             "module", -2, .server, "4.0.0", [], acl: "slow", "A container for module commands", .container,
             [
-                Command(
+                RedisCommand(
                     "module|help", 2, .server, "5.0.0", [.loading, .stale], acl: "slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("module") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("module") }),
+                RedisCommand(
                     "module|list", 2, .server, "4.0.0", [.admin, .noscript], acl: "admin slow dangerous",
                     tips: "nondeterministic_output_order", "List all modules loaded by the server",
-                    .server { s throws(CommandError) in s.listModules() }),
+                    .server { s throws(RedisError) in s.listModules() }),
             ]),
-        Command(
+        RedisCommand(
             "replicaof", 3, .server, "5.0.0", [.admin, .noscript, .stale], acl: "admin slow dangerous",
-            "Takes NO ONE alone: there is no master", .server { s throws(CommandError) in try s.replicate() }),
-        Command(
+            "Takes NO ONE alone: there is no master", .server { s throws(RedisError) in try s.replicate() }),
+        RedisCommand(
             "role", 1, .server, "2.8.12", [.noscript, .loading, .stale, .fast],
             acl: "admin fast dangerous", "Return the role of the instance in the context of replication",
-            .server { s throws(CommandError) in s.role() }),
-        Command(
+            .server { s throws(RedisError) in s.role() }),
+        RedisCommand(
             "save", 1, .server, "1.0.0", [.admin, .noscript, .noAsyncLoading, .noMulti],
             acl: "admin slow dangerous", "Synchronously save the dataset to disk",
-            .server { s throws(CommandError) in try s.save() }),
-        Command(
+            .server { s throws(RedisError) in try s.save() }),
+        RedisCommand(
             "swapdb", 3, .server, "4.0.0", [.write, .fast], acl: "keyspace write fast dangerous",
             "Swaps two Redis databases",
-            .data { k throws(CommandError) in try k.swapDatabases() }),
-        Command(
+            .data { k throws(RedisError) in try k.swapDatabases() }),
+        RedisCommand(
             "time", 1, .server, "2.6.0", [.loading, .stale, .fast], acl: "fast",
             tips: "nondeterministic_output", "Return the current server time",
-            .server { s throws(CommandError) in s.tellTime() }),
+            .server { s throws(RedisError) in s.tellTime() }),
     ]
 }

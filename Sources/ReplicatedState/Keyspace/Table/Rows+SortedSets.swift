@@ -1,180 +1,180 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let sortedSets: [Command] = [
-        Command(
+    static let sortedSets: [RedisCommand] = [
+        RedisCommand(
             "bzmpop", -5, .sortedSet, "7.0.0", [.write, .blocking, .movableKeys],
             specs: "RW access delete @2 #0:1:1", acl: "write sortedset slow blocking",
             conditional: .always,
             "Remove and return members with scores in a sorted set or block until one is available",
-            .data { k throws(CommandError) in try k.popScoresFromFirst(countAt: 2) }),
-        Command(
+            .data { k throws(RedisError) in try k.popScoresFromFirst(countAt: 2) }),
+        RedisCommand(
             "bzpopmax", -3, .sortedSet, "5.0.0", [.write, .noscript, .blocking, .fast], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write sortedset fast blocking",
             conditional: .always,
             "Remove and return the member with the highest score from one or more sorted sets, or block until one is available",
-            .data { k throws(CommandError) in try k.waitToPopScore(highest: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.waitToPopScore(highest: true) }),
+        RedisCommand(
             "bzpopmin", -3, .sortedSet, "5.0.0", [.write, .noscript, .blocking, .fast], keys: (1, -2, 1),
             specs: "RW access delete @1 -2:1:0", acl: "write sortedset fast blocking",
             conditional: .always,
             "Remove and return the member with the lowest score from one or more sorted sets, or block until one is available",
-            .data { k throws(CommandError) in try k.waitToPopScore(highest: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.waitToPopScore(highest: false) }),
+        RedisCommand(
             "zadd", -4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write sortedset fast",
             conditional: .withLeadingWords(["nx", "xx", "gt", "lt"], among: ["ch", "incr"]),
             "Add one or more members to a sorted set, or update its score if it already exists",
-            .data { k throws(CommandError) in try k.addScores() }),
-        Command(
+            .data { k throws(RedisError) in try k.addScores() }),
+        RedisCommand(
             "zcard", 2, .sortedSet, "1.2.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read sortedset fast", "Get the number of members in a sorted set",
-            .data { k throws(CommandError) in try k.countScored() }),
-        Command(
+            .data { k throws(RedisError) in try k.countScored() }),
+        RedisCommand(
             "zcount", 4, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Count the members in a sorted set with scores within the given values",
-            .data { k throws(CommandError) in try k.countRange(.score) }),
-        Command(
+            .data { k throws(RedisError) in try k.countRange(.score) }),
+        RedisCommand(
             "zdiff", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Subtract multiple sorted sets",
-            .data { k throws(CommandError) in try k.combineSorted(.difference, countAt: 1) }),
-        Command(
+            .data { k throws(RedisError) in try k.combineSorted(.difference, countAt: 1) }),
+        RedisCommand(
             "zdiffstore", -4, .sortedSet, "6.2.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Subtract multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(CommandError) in try k.combineSorted(.difference, countAt: 2, stores: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.combineSorted(.difference, countAt: 2, stores: true) }),
+        RedisCommand(
             "zincrby", 4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW access update @1 0:1:0", acl: "write sortedset fast",
             "Increment the score of a member in a sorted set",
-            .data { k throws(CommandError) in try k.increaseScore() }),
-        Command(
+            .data { k throws(RedisError) in try k.increaseScore() }),
+        RedisCommand(
             "zinter", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Intersect multiple sorted sets",
-            .data { k throws(CommandError) in try k.combineSorted(.intersection, countAt: 1) }),
-        Command(
+            .data { k throws(RedisError) in try k.combineSorted(.intersection, countAt: 1) }),
+        RedisCommand(
             "zintercard", -3, .sortedSet, "7.0.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow",
             "Intersect multiple sorted sets and return the cardinality of the result",
-            .data { k throws(CommandError) in try k.combineSorted(.intersection, countAt: 1, onlyCounts: true)
+            .data { k throws(RedisError) in try k.combineSorted(.intersection, countAt: 1, onlyCounts: true)
             }),
-        Command(
+        RedisCommand(
             "zinterstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Intersect multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(CommandError) in try k.combineSorted(.intersection, countAt: 2, stores: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.combineSorted(.intersection, countAt: 2, stores: true) }),
+        RedisCommand(
             "zlexcount", 4, .sortedSet, "2.8.9", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Count the number of members in a sorted set between a given lexicographical range",
-            .data { k throws(CommandError) in try k.countRange(.name) }),
-        Command(
+            .data { k throws(RedisError) in try k.countRange(.name) }),
+        RedisCommand(
             "zmpop", -4, .sortedSet, "7.0.0", [.write, .movableKeys], specs: "RW access delete @1 #0:1:1",
             acl: "write sortedset slow", conditional: .always,
             "Remove and return members with scores in a sorted set",
-            .data { k throws(CommandError) in try k.popScoresFromFirst(countAt: 1) }),
-        Command(
+            .data { k throws(RedisError) in try k.popScoresFromFirst(countAt: 1) }),
+        RedisCommand(
             "zmscore", -3, .sortedSet, "6.2.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Get the score associated with the given members in a sorted set",
-            .data { k throws(CommandError) in try k.scores() }),
-        Command(
+            .data { k throws(RedisError) in try k.scores() }),
+        RedisCommand(
             "zpopmax", -2, .sortedSet, "5.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write sortedset fast", conditional: .always,
             "Remove and return members with the highest scores in a sorted set",
-            .data { k throws(CommandError) in try k.popScores(highest: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.popScores(highest: true) }),
+        RedisCommand(
             "zpopmin", -2, .sortedSet, "5.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write sortedset fast", conditional: .always,
             "Remove and return members with the lowest scores in a sorted set",
-            .data { k throws(CommandError) in try k.popScores(highest: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.popScores(highest: false) }),
+        RedisCommand(
             "zrandmember", -2, .sortedSet, "6.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow", tips: "nondeterministic_output",
             "Get one or multiple random elements from a sorted set",
-            .data { k throws(CommandError) in try k.anyScored() }),
-        Command(
+            .data { k throws(RedisError) in try k.anyScored() }),
+        RedisCommand(
             "zrange", -4, .sortedSet, "1.2.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read sortedset slow", "Return a range of members in a sorted set",
-            .data { k throws(CommandError) in try k.scoredRange() }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange() }),
+        RedisCommand(
             "zrangebylex", -4, .sortedSet, "2.8.9", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by lexicographical range",
-            .data { k throws(CommandError) in try k.scoredRange(.name, reversed: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange(.name, reversed: false) }),
+        RedisCommand(
             "zrangebyscore", -4, .sortedSet, "1.0.5", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by score",
-            .data { k throws(CommandError) in try k.scoredRange(.score, reversed: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange(.score, reversed: false) }),
+        RedisCommand(
             "zrangestore", -5, .sortedSet, "6.2.0", [.write, .denyoom], keys: (1, 2, 1),
             specs: "OW update @1 0:1:0 | RO access @2 0:1:0", acl: "write sortedset slow",
             "Store a range of members from sorted set into another key",
-            .data { k throws(CommandError) in try k.scoredRange(first: 2, stores: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange(first: 2, stores: true) }),
+        RedisCommand(
             "zrank", 3, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Determine the index of a member in a sorted set",
-            .data { k throws(CommandError) in try k.rank(fromHighest: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.rank(fromHighest: false) }),
+        RedisCommand(
             "zrem", -3, .sortedSet, "1.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write sortedset fast", "Remove one or more members from a sorted set",
-            .data { k throws(CommandError) in try k.removeScored() }),
-        Command(
+            .data { k throws(RedisError) in try k.removeScored() }),
+        RedisCommand(
             "zremrangebylex", 4, .sortedSet, "2.8.9", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
             "Remove all members in a sorted set between the given lexicographical range",
-            .data { k throws(CommandError) in try k.removeRange(.name) }),
-        Command(
+            .data { k throws(RedisError) in try k.removeRange(.name) }),
+        RedisCommand(
             "zremrangebyrank", 4, .sortedSet, "2.0.0", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
             "Remove all members in a sorted set within the given indexes",
-            .data { k throws(CommandError) in try k.removeRange(.rank) }),
-        Command(
+            .data { k throws(RedisError) in try k.removeRange(.rank) }),
+        RedisCommand(
             "zremrangebyscore", 4, .sortedSet, "1.2.0", [.write], keys: (1, 1, 1),
             specs: "RW delete @1 0:1:0", acl: "write sortedset slow",
             "Remove all members in a sorted set within the given scores",
-            .data { k throws(CommandError) in try k.removeRange(.score) }),
-        Command(
+            .data { k throws(RedisError) in try k.removeRange(.score) }),
+        RedisCommand(
             "zrevrange", -4, .sortedSet, "1.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by index, with scores ordered from high to low",
-            .data { k throws(CommandError) in try k.scoredRange(.rank, reversed: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange(.rank, reversed: true) }),
+        RedisCommand(
             "zrevrangebylex", -4, .sortedSet, "2.8.9", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by lexicographical range, ordered from higher to lower strings.",
-            .data { k throws(CommandError) in try k.scoredRange(.name, reversed: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange(.name, reversed: true) }),
+        RedisCommand(
             "zrevrangebyscore", -4, .sortedSet, "2.2.0", [.readonly], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset slow",
             "Return a range of members in a sorted set, by score, with scores ordered from high to low",
-            .data { k throws(CommandError) in try k.scoredRange(.score, reversed: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.scoredRange(.score, reversed: true) }),
+        RedisCommand(
             "zrevrank", 3, .sortedSet, "2.0.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Determine the index of a member in a sorted set, with scores ordered from high to low",
-            .data { k throws(CommandError) in try k.rank(fromHighest: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.rank(fromHighest: true) }),
+        RedisCommand(
             "zscan", -3, .sortedSet, "2.8.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read sortedset slow", tips: "nondeterministic_output",
             "Incrementally iterate sorted sets elements and associated scores",
-            .data { k throws(CommandError) in try k.scanSorted() }),
-        Command(
+            .data { k throws(RedisError) in try k.scanSorted() }),
+        RedisCommand(
             "zscore", 3, .sortedSet, "1.2.0", [.readonly, .fast], keys: (1, 1, 1),
             specs: "RO access @1 0:1:0", acl: "read sortedset fast",
             "Get the score associated with the given member in a sorted set",
-            .data { k throws(CommandError) in try k.score() }),
-        Command(
+            .data { k throws(RedisError) in try k.score() }),
+        RedisCommand(
             "zunion", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Add multiple sorted sets",
-            .data { k throws(CommandError) in try k.combineSorted(.union, countAt: 1) }),
-        Command(
+            .data { k throws(RedisError) in try k.combineSorted(.union, countAt: 1) }),
+        RedisCommand(
             "zunionstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Add multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(CommandError) in try k.combineSorted(.union, countAt: 2, stores: true) }),
+            .data { k throws(RedisError) in try k.combineSorted(.union, countAt: 2, stores: true) }),
     ]
 }

@@ -1,131 +1,131 @@
 // Rows of the command table.
 
 extension CommandTable {
-    static let streams: [Command] = [
-        Command(
+    static let streams: [RedisCommand] = [
+        RedisCommand(
             "xack", -4, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
             acl: "write stream fast",
             "Acknowledge pending entries of a consumer group",
-            .data { k throws(CommandError) in try k.acknowledgeEntries() }),
-        Command(
+            .data { k throws(RedisError) in try k.acknowledgeEntries() }),
+        RedisCommand(
             "xadd", -5, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast", tips: "nondeterministic_output",
             "Appends a new entry to a stream",
-            .data { k throws(CommandError) in try k.addEntry() }),
-        Command(
+            .data { k throws(RedisError) in try k.addEntry() }),
+        RedisCommand(
             "xautoclaim", -6, .stream, "6.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
             "Find pending entries that have been idle, and give them to a consumer",
-            .data { k throws(CommandError) in try k.claimIdleEntries() }),
-        Command(
+            .data { k throws(RedisError) in try k.claimIdleEntries() }),
+        RedisCommand(
             "xclaim", -6, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
             acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
             "Give pending entries to a consumer",
-            .data { k throws(CommandError) in try k.claimEntries() }),
-        Command(
+            .data { k throws(RedisError) in try k.claimEntries() }),
+        RedisCommand(
             "xdel", -3, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream fast",
             "Removes the specified entries from the stream. Returns the number of items actually deleted, that "
                 + "may be different from the number of IDs passed in case certain IDs do not exist.",
-            .data { k throws(CommandError) in try k.deleteEntries() }),
-        Command(
+            .data { k throws(RedisError) in try k.deleteEntries() }),
+        RedisCommand(
             "xgroup", -2, .stream, "5.0.0", [], acl: "slow",
             "A container for commands that manage consumer groups", .container,
             [
-                Command(
+                RedisCommand(
                     "xgroup|create", -5, .stream, "5.0.0", [.write, .denyoom], keys: (2, 2, 1),
                     specs: "RW insert @2 0:1:0", acl: "write stream slow",
                     "Create a consumer group",
-                    .data { k throws(CommandError) in try k.placeGroup(creates: true) }),
-                Command(
+                    .data { k throws(RedisError) in try k.placeGroup(creates: true) }),
+                RedisCommand(
                     "xgroup|createconsumer", 5, .stream, "6.2.0", [.write, .denyoom], keys: (2, 2, 1),
                     specs: "RW insert @2 0:1:0", acl: "write stream slow",
                     "Create a consumer in a group",
-                    .data { k throws(CommandError) in try k.createConsumer() }),
-                Command(
+                    .data { k throws(RedisError) in try k.createConsumer() }),
+                RedisCommand(
                     "xgroup|delconsumer", 5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW delete @2 0:1:0", acl: "write stream slow",
                     "Delete a consumer, and drop its pending entries",
-                    .data { k throws(CommandError) in try k.deleteConsumer() }),
-                Command(
+                    .data { k throws(RedisError) in try k.deleteConsumer() }),
+                RedisCommand(
                     "xgroup|destroy", 4, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW delete @2 0:1:0", acl: "write stream slow",
                     "Delete a consumer group",
-                    .data { k throws(CommandError) in try k.destroyGroup() }),
-                Command(
+                    .data { k throws(RedisError) in try k.destroyGroup() }),
+                RedisCommand(
                     "xgroup|help", 2, .stream, "5.0.0", [.loading, .stale], acl: "stream slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("xgroup") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("xgroup") }),
+                RedisCommand(
                     "xgroup|setid", -5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
                     specs: "RW update @2 0:1:0", acl: "write stream slow",
                     "Set the id behind which a group delivers",
-                    .data { k throws(CommandError) in try k.placeGroup(creates: false) }),
+                    .data { k throws(RedisError) in try k.placeGroup(creates: false) }),
             ]),
-        Command(
+        RedisCommand(
             "xinfo", -2, .stream, "5.0.0", [], acl: "slow", "A container for commands that describe streams",
             .container,
             [
-                Command(
+                RedisCommand(
                     "xinfo|consumers", 4, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
                     specs: "RO access @2 0:1:0", acl: "read stream slow", tips: "nondeterministic_output",
                     "List the consumers of a group",
-                    .data { k throws(CommandError) in try k.describeConsumers() }),
-                Command(
+                    .data { k throws(RedisError) in try k.describeConsumers() }),
+                RedisCommand(
                     "xinfo|groups", 3, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
                     specs: "RO access @2 0:1:0", acl: "read stream slow",
                     "List the consumer groups of a stream",
-                    .data { k throws(CommandError) in try k.describeGroups() }),
-                Command(
+                    .data { k throws(RedisError) in try k.describeGroups() }),
+                RedisCommand(
                     "xinfo|help", 2, .stream, "5.0.0", [.loading, .stale], acl: "stream slow",
                     "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("xinfo") }),
-                Command(
+                    .server { s throws(RedisError) in s.help("xinfo") }),
+                RedisCommand(
                     "xinfo|stream", -3, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
                     specs: "RO access @2 0:1:0", acl: "read stream slow",
                     "Describe a stream",
-                    .data { k throws(CommandError) in try k.describeStream() }),
+                    .data { k throws(RedisError) in try k.describeStream() }),
             ]),
-        Command(
+        RedisCommand(
             "xlen", 2, .stream, "5.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read stream fast", "Return the number of entries in a stream",
-            .data { k throws(CommandError) in try k.countEntries() }),
-        Command(
+            .data { k throws(RedisError) in try k.countEntries() }),
+        RedisCommand(
             "xpending", -3, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow", tips: "nondeterministic_output",
             "List the entries that a group has delivered and nobody has acknowledged",
-            .data { k throws(CommandError) in try k.pendingEntries() }),
-        Command(
+            .data { k throws(RedisError) in try k.pendingEntries() }),
+        RedisCommand(
             "xrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow",
             "Return a range of elements in a stream, with IDs matching the specified IDs interval",
-            .data { k throws(CommandError) in try k.entries(reversed: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.entries(reversed: false) }),
+        RedisCommand(
             "xread", -4, .stream, "5.0.0", [.readonly, .blocking, .movableKeys],
             specs: "RO access @STREAMS:1 -1:1:2", acl: "read stream slow blocking",
             "Return never seen elements in multiple streams, with IDs greater than the ones reported by the "
                 + "caller for each stream. Can block.",
-            .data { k throws(CommandError) in try k.readStreams(asGroup: false) }),
-        Command(
+            .data { k throws(RedisError) in try k.readStreams(asGroup: false) }),
+        RedisCommand(
             "xreadgroup", -7, .stream, "5.0.0", [.write, .blocking, .movableKeys],
             specs: "RO access @STREAMS:4 -1:1:2", acl: "write stream slow blocking", conditional: .always,
             "Read new entries, or the own pending ones, as a consumer of a group. Can block.",
-            .data { k throws(CommandError) in try k.readStreams(asGroup: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.readStreams(asGroup: true) }),
+        RedisCommand(
             "xrevrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow",
             "Return a range of elements in a stream, with IDs matching the specified IDs interval, in reverse "
                 + "order (from greater to smaller IDs) compared to XRANGE",
-            .data { k throws(CommandError) in try k.entries(reversed: true) }),
-        Command(
+            .data { k throws(RedisError) in try k.entries(reversed: true) }),
+        RedisCommand(
             "xsetid", -3, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast",
             "An internal command for replicating stream values",
-            .data { k throws(CommandError) in try k.setStreamID() }),
-        Command(
+            .data { k throws(RedisError) in try k.setStreamID() }),
+        RedisCommand(
             "xtrim", -4, .stream, "5.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream slow", tips: "nondeterministic_output",
             "Trims the stream to (approximately if '~' is passed) a certain size",
-            .data { k throws(CommandError) in try k.trimStream() }),
+            .data { k throws(RedisError) in try k.trimStream() }),
     ]
 }

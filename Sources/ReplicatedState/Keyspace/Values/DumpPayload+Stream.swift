@@ -41,9 +41,9 @@ extension DumpWriter {
         id(position.id)
         number(UInt64(bitPattern: position.read))
         length(group.pending.count)
-        for place in 0..<group.pending.count {
-            let delivery = group.delivery(of: group.pending[place])
-            bytes += group.pending[place].bytes.bytes
+        for index in 0..<group.pending.count {
+            let delivery = group.delivery(of: group.pending[index])
+            bytes += group.pending[index].bytes.bytes
             littleEndian(delivery?.time ?? 0)
             number(UInt64(bitPattern: delivery?.count ?? 0))
         }
@@ -52,7 +52,7 @@ extension DumpWriter {
             string(name)
             littleEndian(consumer.seen ?? 0)
             length(consumer.pending.count)
-            for place in 0..<consumer.pending.count { bytes += consumer.pending[place].bytes.bytes }
+            for index in 0..<consumer.pending.count { bytes += consumer.pending[index].bytes.bytes }
         }
     }
 
@@ -111,7 +111,8 @@ extension DumpReader {
             stream.removed = Int64(bitPattern: try number()) &- Int64(stream.count)
         }
         for _ in 0..<(try count()) {
-            let (name, start) = (try string(), try id())
+            let name = try string()
+            let start = try id()
             let read = hasCounters ? Int64(bitPattern: try number()) : stream.countAdded(through: start)
             guard stream.groups[name] == nil else { throw BadData() }
             stream.apply(.start(start, read: read), to: name)
@@ -131,7 +132,9 @@ extension DumpReader {
     private mutating func pending(of group: ByteString, _ stream: StreamObject) throws(BadData) {
         var ownerless: [EntryID: StreamGroup.Delivery] = [:]
         for _ in 0..<(try count()) {
-            let (id, time, count) = (try rawID(), try littleEndian(8), try number())
+            let id = try rawID()
+            let time = try littleEndian(8)
+            let count = try number()
             ownerless[id] = StreamGroup.Delivery(
                 consumer: .empty, time: Int64(bitPattern: time), count: Int64(bitPattern: count),
                 fingerprint: 0)
@@ -166,7 +169,9 @@ extension DumpReader {
         let common = try take(try number())
         guard try number() == 0 else { throw BadData() }
         while !rest.isEmpty {
-            let (flags, milliseconds, sequence) = (try number(), try number(), try number())
+            let flags = try number()
+            let milliseconds = try number()
+            let sequence = try number()
             let id = EntryID(
                 milliseconds: first.milliseconds &+ milliseconds, sequence: first.sequence &+ sequence)
             let words: [ByteString] =

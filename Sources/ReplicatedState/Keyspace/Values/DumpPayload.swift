@@ -251,14 +251,17 @@ struct DumpWriter {
 struct DumpReader {
     private let bytes: [UInt8]
     let stringMaximum: Int
-    private var place = 0
+    private var position = 0
 
-    init(bytes: [UInt8], stringMaximum: Int) { (self.bytes, self.stringMaximum) = (bytes, stringMaximum) }
+    init(bytes: [UInt8], stringMaximum: Int) {
+        self.bytes = bytes
+        self.stringMaximum = stringMaximum
+    }
 
     mutating func byte() throws(DumpPayload.BadData) -> UInt8 {
-        guard place < bytes.count else { throw DumpPayload.BadData() }
-        place += 1
-        return bytes[place - 1]
+        guard position < bytes.count else { throw DumpPayload.BadData() }
+        position += 1
+        return bytes[position - 1]
     }
 
     mutating func littleEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
@@ -295,14 +298,14 @@ struct DumpReader {
     /// How many there are, each of which takes a byte at least.
     mutating func count() throws(DumpPayload.BadData) -> Int {
         let number = try number()
-        guard number <= UInt64(bytes.count - place) else { throw DumpPayload.BadData() }
+        guard number <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }
         return Int(number)
     }
 
     private mutating func raw(_ count: UInt64) throws(DumpPayload.BadData) -> ArraySlice<UInt8> {
-        guard count <= UInt64(bytes.count - place) else { throw DumpPayload.BadData() }
-        place += Int(count)
-        return bytes[place - Int(count)..<place]
+        guard count <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }
+        position += Int(count)
+        return bytes[position - Int(count)..<position]
     }
 
     mutating func string() throws(DumpPayload.BadData) -> ByteString {
@@ -313,7 +316,8 @@ struct DumpReader {
         case 1: return text(Int64(Int16(truncatingIfNeeded: try littleEndian(2))))
         case 2: return text(Int64(Int32(truncatingIfNeeded: try littleEndian(4))))
         case 3:
-            let (packed, size) = (try length(), try length())
+            let packed = try length()
+            let size = try length()
             guard !packed.isSpecial, !size.isSpecial, size.0 <= UInt64(stringMaximum) else {
                 throw DumpPayload.BadData()
             }

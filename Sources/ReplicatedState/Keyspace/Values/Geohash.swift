@@ -19,7 +19,7 @@ struct Geohash: Equatable {
     static let latitudeMaximum = 85.05112878
     static let longitudeMaximum = 180.0
 
-    struct Place: Equatable {
+    struct Coordinates: Equatable {
         var longitude: Double
         var latitude: Double
 
@@ -27,15 +27,17 @@ struct Geohash: Equatable {
         init?(_ longitude: Double, _ latitude: Double) {
             guard abs(longitude) <= Geohash.longitudeMaximum, abs(latitude) <= Geohash.latitudeMaximum
             else { return nil }
-            (self.longitude, self.latitude) = (longitude, latitude)
+            self.longitude = longitude
+            self.latitude = latitude
         }
     }
 
-    init(_ place: Place, latitudeMaximum: Double = Geohash.latitudeMaximum) {
+    init(_ coordinates: Coordinates, latitudeMaximum: Double = Geohash.latitudeMaximum) {
         let size = Double(1 << Geohash.bits)
-        let east = (place.longitude + Geohash.longitudeMaximum) / (2 * Geohash.longitudeMaximum) * size
-        let north = (place.latitude + latitudeMaximum) / (2 * latitudeMaximum) * size
-        (longitudeBits, latitudeBits) = (UInt32(east), UInt32(north))
+        let east = (coordinates.longitude + Geohash.longitudeMaximum) / (2 * Geohash.longitudeMaximum) * size
+        let north = (coordinates.latitude + latitudeMaximum) / (2 * latitudeMaximum) * size
+        longitudeBits = UInt32(east)
+        latitudeBits = UInt32(north)
     }
 
     init(score: Double) {
@@ -58,7 +60,7 @@ struct Geohash: Equatable {
     }
 
     /// The middle of its square.
-    var place: Place {
+    var coordinates: Coordinates {
         func middle(_ bits: UInt32, _ maximum: Double) -> Double {
             let size = Double(1 << Geohash.bits)
             let low = -maximum + Double(bits) / size * (2 * maximum)
@@ -66,17 +68,17 @@ struct Geohash: Equatable {
             return min(max((low + high) / 2, -maximum), maximum)
         }
         let longitude = middle(longitudeBits, Geohash.longitudeMaximum)
-        return Place(longitude, middle(latitudeBits, Geohash.latitudeMaximum))!
+        return Coordinates(longitude, middle(latitudeBits, Geohash.latitudeMaximum))!
     }
 
     /// As GEOHASH spells it: eleven digits of five bits, the last of which says nothing.
     var text: ByteString {
         let digits = Array("0123456789bcdefghjkmnpqrstuvwxyz".utf8)
         // The customary hash goes to the poles.
-        let number = Geohash(place, latitudeMaximum: 90).number
+        let number = Geohash(coordinates, latitudeMaximum: 90).number
         var text: [UInt8] = []
-        for place: UInt64 in 0..<10 {
-            let digit: UInt64 = (number >> (47 - place * 5)) & 31
+        for position: UInt64 in 0..<10 {
+            let digit: UInt64 = (number >> (47 - position * 5)) & 31
             text.append(digits[Int(digit)])
         }
         return ByteString(text + [digits[0]])
@@ -85,7 +87,7 @@ struct Geohash: Equatable {
 
 // MARK: - Distances
 
-extension Geohash.Place {
+extension Geohash.Coordinates {
     /// In metres.
     private static let earthRadius = 6372797.560856
 
@@ -94,7 +96,8 @@ extension Geohash.Place {
     func distance(to other: Self) -> Double {
         let v = Trigonometry.sine((Self.radians(other.longitude) - Self.radians(longitude)) / 2)
         if v == 0 { return latitudeDistance(to: other) }
-        let (one, two) = (Self.radians(latitude), Self.radians(other.latitude))
+        let one = Self.radians(latitude)
+        let two = Self.radians(other.latitude)
         let u = Trigonometry.sine((two - one) / 2)
         let a = u * u + Trigonometry.cosine(one) * Trigonometry.cosine(two) * v * v
         return 2 * Self.earthRadius * Trigonometry.arcsine(a.squareRoot())
@@ -122,27 +125,27 @@ extension Geohash.Place {
     func ranges(of shape: GeoShape) -> [Range<UInt64>] {
         let (width, height) = shape.size
         let tall = height / 2 / Self.earthRadius * (180 / Double.pi) + 1e-5
-        let (south, north) = (
-            max(latitude - tall, -Geohash.latitudeMaximum), min(latitude + tall, Geohash.latitudeMaximum)
-        )
+        let south = max(latitude - tall, -Geohash.latitudeMaximum)
+        let north = min(latitude + tall, Geohash.latitudeMaximum)
         // Where a degree is shortest.
         let shortest = Trigonometry.cosine(Self.radians(max(abs(south), abs(north))))
         let quarter = width / 4 / Self.earthRadius
         let sine = quarter < Double.pi / 2 ? Trigonometry.sine(quarter) / shortest : 1
         let own = Geohash(self).number
-        var spans = [(-Geohash.longitudeMaximum, Geohash.longitudeMaximum)]
+        var durations = [(-Geohash.longitudeMaximum, Geohash.longitudeMaximum)]
         if sine < 1 {
             let wide = 2 * Trigonometry.arcsine(sine) * (180 / Double.pi) + 1e-5
-            let (west, east) = (longitude - wide, longitude + wide)
+            let west = longitude - wide
+            let east = longitude + wide
             if west < -180, east <= 180 {
-                spans = [(-180, east), (west + 360, 180)]
+                durations = [(-180, east), (west + 360, 180)]
             } else if east > 180, west >= -180 {
-                spans = [(-180, east - 360), (west, 180)]
+                durations = [(-180, east - 360), (west, 180)]
             } else if west >= -180, east <= 180 {
-                spans = [(west, east)]
+                durations = [(west, east)]
             }
         }
-        return spans.flatMap { Self.squares($0.0, $0.1, south, north) }.sorted { one, two in
+        return durations.flatMap { Self.squares($0.0, $0.1, south, north) }.sorted { one, two in
             if one.contains(own) != two.contains(own) { return one.contains(own) }
             return one.lowerBound < two.lowerBound
         }
@@ -155,8 +158,10 @@ extension Geohash.Place {
             let high = Self(east, north).map({ Geohash($0) })
         else { return [] }
         // The greatest longitude and latitude are one beyond the last square, and have one of their own.
-        let (left, bottom) = (low.longitudeBits, low.latitudeBits)
-        let (right, top) = (high.longitudeBits, high.latitudeBits)
+        let left = low.longitudeBits
+        let bottom = low.latitudeBits
+        let right = high.longitudeBits
+        let top = high.latitudeBits
         var shift: UInt32 = 0
         func count(_ first: UInt32, _ last: UInt32) -> UInt64 { UInt64(last >> shift - first >> shift + 1) }
         while count(left, right) * count(bottom, top) > 12 { shift += 1 }
@@ -173,7 +178,8 @@ extension Geohash.Place {
 
 extension Geohash {
     fileprivate init(longitudeBits: UInt32, latitudeBits: UInt32) {
-        (self.longitudeBits, self.latitudeBits) = (longitudeBits, latitudeBits)
+        self.longitudeBits = longitudeBits
+        self.latitudeBits = latitudeBits
     }
 }
 

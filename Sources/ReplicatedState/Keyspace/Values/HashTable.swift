@@ -79,9 +79,9 @@ struct HashTable<Value> {
         var index = Int(head)
         while index >= 0 {
             let page = index &>> Self.pageShift
-            let place = index & Self.pageMask
-            if pages[page][place].hash == hash, pages[page][place].key == key { return index }
-            index = Int(pages[page][place].next)
+            let position = index & Self.pageMask
+            if pages[page][position].hash == hash, pages[page][position].key == key { return index }
+            index = Int(pages[page][position].next)
         }
         return nil
     }
@@ -245,7 +245,7 @@ struct HashTable<Value> {
         let limit = Int32(truncatingIfNeeded: index)
         for bucket in buckets.indices where buckets[bucket] > limit { buckets[bucket] &-= 1 }
         for bucket in oldBuckets.indices where oldBuckets[bucket] > limit { oldBuckets[bucket] &-= 1 }
-        for place in pages[0].indices where pages[0][place].next > limit { pages[0][place].next &-= 1 }
+        for index in pages[0].indices where pages[0][index].next > limit { pages[0][index].next &-= 1 }
     }
 
     // MARK: Growing and shrinking

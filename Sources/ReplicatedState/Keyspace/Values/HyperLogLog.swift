@@ -68,17 +68,20 @@ struct HyperLogLog {
     }
 
     private static func register(_ number: Int, of bytes: [UInt8]) -> UInt8 {
-        let (place, shift) = (headerBytes + number * 6 / 8, UInt16(number * 6 & 7))
-        let high = place + 1 < bytes.count ? UInt16(bytes[place + 1]) << 8 : 0
-        return UInt8((UInt16(bytes[place]) | high) >> shift & 63)
+        let position = headerBytes + number * 6 / 8
+        let shift = UInt16(number * 6 & 7)
+        let high = position + 1 < bytes.count ? UInt16(bytes[position + 1]) << 8 : 0
+        return UInt8((UInt16(bytes[position]) | high) >> shift & 63)
     }
 
     private static func set(_ number: Int, to value: UInt8, of bytes: inout [UInt8]) {
-        let (place, shift) = (headerBytes + number * 6 / 8, UInt16(number * 6 & 7))
-        let (mask, bits) = (UInt16(63) << shift, UInt16(value) << shift)
-        bytes[place] = bytes[place] & ~UInt8(mask & 0xFF) | UInt8(bits & 0xFF)
-        guard mask >> 8 != 0, place + 1 < bytes.count else { return }
-        bytes[place + 1] = bytes[place + 1] & ~UInt8(mask >> 8) | UInt8(bits >> 8)
+        let position = headerBytes + number * 6 / 8
+        let shift = UInt16(number * 6 & 7)
+        let mask = UInt16(63) << shift
+        let bits = UInt16(value) << shift
+        bytes[position] = bytes[position] & ~UInt8(mask & 0xFF) | UInt8(bits & 0xFF)
+        guard mask >> 8 != 0, position + 1 < bytes.count else { return }
+        bytes[position + 1] = bytes[position + 1] & ~UInt8(mask >> 8) | UInt8(bits >> 8)
     }
 
     // MARK: Sparse
@@ -93,18 +96,21 @@ struct HyperLogLog {
         static let countMaximum = 4
         static let valueMaximum = 32
 
-        init(value: UInt8, count: Int) { (self.value, self.count) = (value, count) }
+        init(value: UInt8, count: Int) {
+            self.value = value
+            self.count = count
+        }
 
-        /// The run at `place`. Of a long run that is cut off the missing byte counts as 0, which is what Redis
+        /// The run at `position`. Of a long run that is cut off the missing byte counts as 0, which is what Redis
         /// finds behind the end of its strings.
-        init(_ bytes: [UInt8], at place: Int) {
-            let byte = bytes[place]
+        init(_ bytes: [UInt8], at directories: Int) {
+            let byte = bytes[directories]
             if byte & 0x80 != 0 {
                 self.init(value: byte >> 2 & 31 + 1, count: Int(byte & 3) + 1)
             } else if byte & 0x40 == 0 {
                 self.init(value: 0, count: Int(byte) + 1)
             } else {
-                let low = place + 1 < bytes.count ? Int(bytes[place + 1]) : 0
+                let low = directories + 1 < bytes.count ? Int(bytes[directories + 1]) : 0
                 self.init(value: 0, count: (Int(byte & 63) << 8 | low) + 1)
                 width = 2
             }
@@ -123,10 +129,11 @@ struct HyperLogLog {
         _ register: Int, to value: UInt8, _ maximum: Int
     ) throws(Corrupted) -> Bool? {
         if value > Run.valueMaximum { return nil }
-        var (place, first) = (HyperLogLog.headerBytes, 0)
+        var position = HyperLogLog.headerBytes
+        var first = 0
         var before: Int?
-        while place < bytes.count {
-            let run = Run(bytes, at: place)
+        while position < bytes.count {
+            let run = Run(bytes, at: position)
             if register < first + run.count {
                 if run.value >= value { return false }
                 let after = first + run.count - 1 - register
@@ -135,14 +142,14 @@ struct HyperLogLog {
                 let growth = spelled.count - run.width
                 if growth > 0, bytes.count + growth > maximum { return nil }
                 // Of a run that was cut off, what is written in its place is, too.
-                let isCut = place + run.width > bytes.count
-                bytes.replaceSubrange(place..<min(place + run.width, bytes.count), with: spelled)
+                let isCut = position + run.width > bytes.count
+                bytes.replaceSubrange(position..<min(position + run.width, bytes.count), with: spelled)
                 if isCut { bytes.removeLast() }
                 join(from: before ?? HyperLogLog.headerBytes)
                 return true
             }
-            before = place
-            place += run.width
+            before = position
+            position += run.width
             first += run.count
         }
         throw Corrupted()
@@ -150,18 +157,18 @@ struct HyperLogLog {
 
     /// Joins equal neighbours where one run can spell them, within five steps.
     private mutating func join(from start: Int) {
-        var place = start
-        for _ in 0..<5 where place < bytes.count {
-            let run = Run(bytes, at: place)
-            if run.value > 0, place + 1 < bytes.count {
-                let next = Run(bytes, at: place + 1)
+        var position = start
+        for _ in 0..<5 where position < bytes.count {
+            let run = Run(bytes, at: position)
+            if run.value > 0, position + 1 < bytes.count {
+                let next = Run(bytes, at: position + 1)
                 if next.value == run.value, run.count + next.count <= Run.countMaximum {
-                    bytes.remove(at: place)
-                    bytes[place] = Run(value: run.value, count: run.count + next.count).bytes[0]
+                    bytes.remove(at: position)
+                    bytes[position] = Run(value: run.value, count: run.count + next.count).bytes[0]
                     continue
                 }
             }
-            place += run.width
+            position += run.width
         }
     }
 
@@ -200,11 +207,11 @@ struct HyperLogLog {
 
     private func runs() -> [Run] {
         var runs: [Run] = []
-        var place = HyperLogLog.headerBytes
-        while place < bytes.count {
-            let run = Run(bytes, at: place)
+        var position = HyperLogLog.headerBytes
+        while position < bytes.count {
+            let run = Run(bytes, at: position)
             runs.append(run)
-            place += run.width
+            position += run.width
         }
         return runs
     }
@@ -232,7 +239,9 @@ struct HyperLogLog {
 
     private static func sigma(_ start: Double) -> Double {
         if start == 1 { return .infinity }
-        var (x, y, z) = (start, 1.0, start)
+        var x = start
+        var y = 1.0
+        var z = start
         while true {
             x *= x
             let before = z
@@ -244,7 +253,9 @@ struct HyperLogLog {
 
     private static func tau(_ start: Double) -> Double {
         if start == 0 || start == 1 { return 0 }
-        var (x, y, z) = (start, 1.0, 1 - start)
+        var x = start
+        var y = 1.0
+        var z = 1 - start
         while true {
             x = x.squareRoot()
             let before = z
@@ -260,16 +271,16 @@ struct HyperLogLog {
     static func hash(_ bytes: UnsafeRawBufferPointer) -> UInt64 {
         let multiplier: UInt64 = 0xC6A4_A793_5BD1_E995
         var hash = 0xADC8_3B19 ^ (UInt64(bytes.count) &* multiplier)
-        var place = 0
-        while place + 8 <= bytes.count {
-            var word = (0..<8).reversed().reduce(UInt64(0)) { $0 << 8 | UInt64(bytes[place + $1]) }
+        var position = 0
+        while position + 8 <= bytes.count {
+            var word = (0..<8).reversed().reduce(UInt64(0)) { $0 << 8 | UInt64(bytes[position + $1]) }
             word = word &* multiplier
             word ^= word >> 47
             hash = (hash ^ word &* multiplier) &* multiplier
-            place += 8
+            position += 8
         }
-        if place < bytes.count {
-            let tail = bytes[place...].reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        if position < bytes.count {
+            let tail = bytes[position...].reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
             hash = (hash ^ tail) &* multiplier
         }
         hash = (hash ^ hash >> 47) &* multiplier

@@ -6,14 +6,14 @@ struct Ring: Sendable {
         fileprivate var elements: ContiguousArray<ByteString> = []
         fileprivate var bytes = 0
 
-        fileprivate mutating func insert(_ element: ByteString, at place: Int) {
+        fileprivate mutating func insert(_ element: ByteString, at index: Int) {
             bytes += element.count
-            elements.insert(element, at: place)
+            elements.insert(element, at: index)
         }
 
-        fileprivate mutating func remove(at place: Int) -> ByteString {
-            bytes -= elements[place].count
-            return elements.remove(at: place)
+        fileprivate mutating func remove(at index: Int) -> ByteString {
+            bytes -= elements[index].count
+            return elements.remove(at: index)
         }
     }
 
@@ -31,20 +31,20 @@ struct Ring: Sendable {
     /// The element at `index`, 0 ..< count.
     subscript(index: Int) -> ByteString {
         get {
-            let (page, place) = locate(index)
-            return pages[page].elements[place]
+            let (page, position) = locate(index)
+            return pages[page].elements[position]
         }
         set {
-            let (page, place) = locate(index)
-            let growth = newValue.count - pages[page].elements[place].count
+            let (page, position) = locate(index)
+            let growth = newValue.count - pages[page].elements[position].count
             elementBytes += growth
             pages[page].bytes += growth
-            pages[page].elements[place] = newValue
+            pages[page].elements[position] = newValue
         }
     }
 
     @inline(__always)
-    private func locate(_ index: Int) -> (page: Int, place: Int) {
+    private func locate(_ index: Int) -> (page: Int, position: Int) {
         let behind = index - size(0)
         return behind < 0 ? (0, index) : (1 + behind / Ring.pageSize, behind % Ring.pageSize)
     }
@@ -71,40 +71,41 @@ struct Ring: Sendable {
     /// Inserts before `index`, 0 ... count. Each page on the shorter side passes an element on.
     mutating func insert(_ element: ByteString, at index: Int) {
         if index == count { return append(element) }
-        var (page, place) = locate(index)
-        add(element, page, place)
+        var (page, position) = locate(index)
+        add(element, page, position)
         let isToHead = index < count / 2
         while size(page) > Ring.pageSize {
             let extra = take(page, isToHead ? 0 : Ring.pageSize)
             page += isToHead ? -1 : 1
             if page < 0 { return prepend(extra) }
             if page == pages.count { return append(extra) }
-            place = isToHead ? size(page) : 0
-            add(extra, page, place)
+            position = isToHead ? size(page) : 0
+            add(extra, page, position)
         }
     }
 
     private mutating func remove(at index: Int) {
-        var (page, place) = locate(index)
-        let (last, isFromHead) = (pages.count - 1, index < count / 2)
-        _ = take(page, place)
+        var (page, position) = locate(index)
+        let last = pages.count - 1
+        let isFromHead = index < count / 2
+        _ = take(page, position)
         while page > 0, page < last {
             let other = isFromHead ? page - 1 : page + 1
-            place = isFromHead ? size(other) - 1 : 0
-            add(pages[other].elements[place], page, isFromHead ? 0 : size(page))
-            _ = take(other, place)
+            position = isFromHead ? size(other) - 1 : 0
+            add(pages[other].elements[position], page, isFromHead ? 0 : size(page))
+            _ = take(other, position)
             page = other
         }
     }
 
-    private mutating func add(_ element: ByteString, _ page: Int, _ place: Int) {
+    private mutating func add(_ element: ByteString, _ page: Int, _ index: Int) {
         count += 1
         elementBytes += element.count
-        pages[page].insert(element, at: place)
+        pages[page].insert(element, at: index)
     }
 
-    private mutating func take(_ page: Int, _ place: Int) -> ByteString {
-        let element = pages[page].remove(at: place)
+    private mutating func take(_ page: Int, _ index: Int) -> ByteString {
+        let element = pages[page].remove(at: index)
         if size(page) == 0 { pages.remove(at: page) }
         count -= 1
         elementBytes -= element.count
@@ -126,7 +127,8 @@ struct Ring: Sendable {
         let kept = (0..<(isAtHead ? range.lowerBound : count - range.upperBound)).map { _ in
             isAtHead ? popFirst() : popLast()
         }
-        var (left, whole) = (range.count, 0)
+        var left = range.count
+        var whole = 0
         while whole < pages.count, case let page = isAtHead ? whole : pages.count - 1 - whole,
             size(page) <= left
         {
@@ -135,9 +137,9 @@ struct Ring: Sendable {
             elementBytes -= pages[page].bytes
             whole += 1
         }
-        let places = isAtHead ? 0..<whole : pages.count - whole..<pages.count
-        let removed = Array(pages[places])
-        pages.removeSubrange(places)
+        let positions = isAtHead ? 0..<whole : pages.count - whole..<pages.count
+        let removed = Array(pages[positions])
+        pages.removeSubrange(positions)
         for _ in 0..<left { _ = isAtHead ? popFirst() : popLast() }
         for element in kept.reversed() { if isAtHead { prepend(element) } else { append(element) } }
         return removed

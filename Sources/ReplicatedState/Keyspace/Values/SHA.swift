@@ -13,7 +13,11 @@ enum SHA {
                     default: (b ^ c ^ d, 0xCA62_C1D6)
                     }
                 let next = right(a, 27) &+ f &+ e &+ k &+ w[t]
-                (e, d, c, b, a) = (d, c, right(b, 2), a, next)
+                e = d
+                d = c
+                c = right(b, 2)
+                b = a
+                a = next
             }
             return [a, b, c, d, e]
         }
@@ -41,7 +45,8 @@ enum SHA {
     private static func digest(
         _ message: [UInt8], _ initial: [UInt32], _ compress: ([UInt32], inout [UInt32]) -> [UInt32]
     ) -> [UInt8] {
-        var (h, bytes) = (initial, message + [0x80])
+        var h = initial
+        var bytes = message + [0x80]
         while bytes.count % 64 != 56 { bytes.append(0) }
         let bits = UInt64(message.count) * 8
         bytes += stride(from: 56, through: 0, by: -8).map { UInt8(truncatingIfNeeded: bits >> UInt64($0)) }

@@ -125,7 +125,8 @@ struct ScoreTree: Sendable {
 
     private mutating func inserting(_ new: Int32, into node: Int32) -> Int32 {
         guard node != 0 else { return new }
-        let (a, b) = (Int(new), Int(node))
+        let a = Int(new)
+        let b = Int(node)
         if ScoreTree.isBefore(nodes[a].score, nodes[a].member, nodes[b].score, nodes[b].member) {
             let child = inserting(new, into: nodes[b].left)
             nodes[b].left = child
@@ -149,7 +150,8 @@ struct ScoreTree: Sendable {
             nodes[index].right = child
             return balanced(node)
         }
-        let (left, right) = (nodes[index].left, nodes[index].right)
+        let left = nodes[index].left
+        let right = nodes[index].right
         nodes[index].member = ""
         nodes[index].left = free
         free = node
@@ -176,7 +178,8 @@ struct ScoreTree: Sendable {
 
     private mutating func balanced(_ node: Int32) -> Int32 {
         let index = Int(node)
-        let (left, right) = (nodes[index].left, nodes[index].right)
+        let left = nodes[index].left
+        let right = nodes[index].right
         if weight(right) > 3 * weight(left) {
             if weight(nodes[Int(right)].left) >= 2 * weight(nodes[Int(right)].right) {
                 nodes[index].right = turnedRight(right)

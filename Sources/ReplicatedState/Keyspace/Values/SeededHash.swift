@@ -74,7 +74,7 @@ struct SeededHash: Sendable {
 
 /// SplitMix64: chance that is the same for the same seed, so that a command's outcome is a function of its
 /// input.
-package struct Dice: Sendable {
+package struct CommandRandom: Sendable {
     var state: UInt64
 
     package init(seed: UInt64) { state = seed }

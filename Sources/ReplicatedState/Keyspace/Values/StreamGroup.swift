@@ -56,9 +56,15 @@ final class StreamGroup {
     init(name: ByteString) { self.name = name }
 
     init(copying other: StreamGroup) {
-        (name, starts, progress, consumers) = (other.name, other.starts, other.progress, other.consumers)
-        (deliveries, done, pending) = (other.deliveries, other.done, other.pending)
-        (consumerBytes, highestRecorded) = (other.consumerBytes, other.highestRecorded)
+        name = other.name
+        starts = other.starts
+        progress = other.progress
+        consumers = other.consumers
+        deliveries = other.deliveries
+        done = other.done
+        pending = other.pending
+        consumerBytes = other.consumerBytes
+        highestRecorded = other.highestRecorded
     }
 
     var exists: Bool { !starts.isEmpty }
@@ -79,7 +85,8 @@ final class StreamGroup {
 
     func isDue(_ entry: StreamObject.Entry) -> Bool {
         guard entry.id > start else { return false }
-        let (delivered, finished) = (deliveries[entry.id]?.fingerprint ?? 0, done[entry.id] ?? 0)
+        let delivered = deliveries[entry.id]?.fingerprint ?? 0
+        let finished = done[entry.id] ?? 0
         guard delivered != 0 || finished != 0 else { return true }
         let fingerprint = entry.fingerprint
         return delivered != fingerprint && finished != fingerprint
@@ -150,15 +157,15 @@ struct EntryIDs {
 
     var count: Int { tree.count }
 
-    subscript(place: Int) -> EntryID { EntryID(tree[place].member) ?? .least }
+    subscript(index: Int) -> EntryID { EntryID(tree[index].member) ?? .least }
 
     /// Where those from `start` to `end` stand.
-    func places(from start: EntryID, through end: EntryID = .greatest) -> Range<Int> {
-        let first = place(of: start)
-        return first..<max(end.next.map(place) ?? count, first)
+    func positions(from start: EntryID, through end: EntryID = .greatest) -> Range<Int> {
+        let first = position(of: start)
+        return first..<max(end.next.map(position) ?? count, first)
     }
 
-    private func place(of id: EntryID) -> Int { tree.rank(of: id.bytes, score: Double(id.milliseconds)) }
+    private func position(of id: EntryID) -> Int { tree.rank(of: id.bytes, score: Double(id.milliseconds)) }
 
     fileprivate mutating func insert(_ id: EntryID) { tree.insert(id.bytes, score: Double(id.milliseconds)) }
     fileprivate mutating func remove(_ id: EntryID) { tree.remove(id.bytes, score: Double(id.milliseconds)) }
@@ -171,11 +178,11 @@ extension StreamObject {
     func due(for group: StreamGroup, atMost most: Int) -> [Int] {
         guard let behind = group.start.next else { return [] }
         var found: [Int] = []
-        var place = place(of: max(behind, group.searchFrom))
-        while place < count, found.count < most {
-            if found.isEmpty { group.searchFrom = self[place].id }
-            if group.isDue(self[place]) { found.append(place) }
-            place += 1
+        var position = position(of: max(behind, group.searchFrom))
+        while position < count, found.count < most {
+            if found.isEmpty { group.searchFrom = self[position].id }
+            if group.isDue(self[position]) { found.append(position) }
+            position += 1
         }
         return found
     }
@@ -183,7 +190,7 @@ extension StreamObject {
     /// How many entries are due.
     func countDue(for group: StreamGroup) -> Int {
         guard let first = due(for: group, atMost: 1).first else { return 0 }
-        let unrecorded = max(group.highestRecorded.next.map(place) ?? count, first)
+        let unrecorded = max(group.highestRecorded.next.map(position) ?? count, first)
         return (first..<unrecorded).count { group.isDue(self[$0]) } + count - unrecorded
     }
 

@@ -9,16 +9,17 @@ package struct EntryID: Hashable, Comparable, Sendable {
     static let greatest = EntryID(milliseconds: .max, sequence: .max)
 
     package init(milliseconds: UInt64, sequence: UInt64) {
-        (self.milliseconds, self.sequence) = (milliseconds, sequence)
+        self.milliseconds = milliseconds
+        self.sequence = sequence
     }
 
     /// Sixteen bytes, the most significant first; nil of any others.
     package init?(_ bytes: ByteString) {
         guard bytes.count == 16 else { return nil }
         self.init(milliseconds: 0, sequence: 0)
-        for place in 0..<8 {
-            milliseconds = milliseconds << 8 | UInt64(bytes[place])
-            sequence = sequence << 8 | UInt64(bytes[8 + place])
+        for index in 0..<8 {
+            milliseconds = milliseconds << 8 | UInt64(bytes[index])
+            sequence = sequence << 8 | UInt64(bytes[8 + index])
         }
     }
 
@@ -83,8 +84,12 @@ final class StreamObject {
 
     init(copying other: StreamObject) {
         entries = ContiguousArray(other.entries[other.start...])
-        (last, said, removed, highestDeleted) = (other.last, other.last, other.removed, other.highestDeleted)
-        (footprint, groups) = (other.footprint, other.groups.mapValues { StreamGroup(copying: $0) })
+        last = other.last
+        said = other.last
+        removed = other.removed
+        highestDeleted = other.highestDeleted
+        footprint = other.footprint
+        groups = other.groups.mapValues { StreamGroup(copying: $0) }
     }
 
     var count: Int { entries.count - start }
@@ -94,8 +99,9 @@ final class StreamObject {
     subscript(index: Int) -> Entry { entries[start + index] }
 
     /// The place of the first entry whose id is not below this one.
-    func place(of id: EntryID) -> Int {
-        var (low, high) = (start, entries.count)
+    func position(of id: EntryID) -> Int {
+        var low = start
+        var high = entries.count
         if let end = entries.last, end.id < id { return count }
         while low < high {
             let middle = low + (high - low) / 2
@@ -105,8 +111,8 @@ final class StreamObject {
     }
 
     func entry(_ id: EntryID) -> Entry? {
-        let place = place(of: id)
-        return place < count && self[place].id == id ? self[place] : nil
+        let position = position(of: id)
+        return position < count && self[position].id == id ? self[position] : nil
     }
 
     func contains(_ id: EntryID) -> Bool { entry(id) != nil }
@@ -114,12 +120,12 @@ final class StreamObject {
     /// Adds an entry, or replaces the one of the same id.
     func set(_ id: EntryID, _ words: [ByteString]) {
         let entry = Entry(id: id, words: words)
-        let place = start + self.place(of: id)
-        if place < entries.count, entries[place].id == id {
-            footprint &-= entries[place].footprint
-            entries[place] = entry
+        let position = start + self.position(of: id)
+        if position < entries.count, entries[position].id == id {
+            footprint &-= entries[position].footprint
+            entries[position] = entry
         } else {
-            entries.insert(entry, at: place)
+            entries.insert(entry, at: position)
         }
         footprint &+= entry.footprint
         last = max(last, id)
@@ -129,12 +135,12 @@ final class StreamObject {
     /// false: there was none.
     @discardableResult
     func remove(_ id: EntryID) -> Bool {
-        let place = place(of: id)
-        guard place < count, self[place].id == id else { return false }
-        footprint &-= self[place].footprint
-        if place <= count / 2 {
+        let position = position(of: id)
+        guard position < count, self[position].id == id else { return false }
+        footprint &-= self[position].footprint
+        if position <= count / 2 {
             // Consumers delete near the front of a long stream: the shorter side moves.
-            for index in (start..<start + place).reversed() { entries.swapAt(index, index + 1) }
+            for index in (start..<start + position).reversed() { entries.swapAt(index, index + 1) }
             entries[start] = Entry(id: id, words: [])
             start += 1
             if start > 64, start > entries.count / 2 {
@@ -142,7 +148,7 @@ final class StreamObject {
                 start = 0
             }
         } else {
-            entries.remove(at: start + place)
+            entries.remove(at: start + position)
         }
         return true
     }

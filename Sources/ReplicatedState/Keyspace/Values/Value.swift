@@ -137,7 +137,9 @@ final class HashObject {
     init(hash: SeededHash) { table = HashTable(hash: hash) }
 
     init(copying other: HashObject) {
-        (table, valueBytes, isListpack) = (other.table, other.valueBytes, other.isListpack)
+        table = other.table
+        valueBytes = other.valueBytes
+        isListpack = other.isListpack
     }
 
     /// true: the field is new.
@@ -171,7 +173,10 @@ final class SetObject {
 
     init(hash: SeededHash) { table = HashTable(hash: hash) }
 
-    init(copying other: SetObject) { (integers, table) = (other.integers, other.table) }
+    init(copying other: SetObject) {
+        integers = other.integers
+        table = other.table
+    }
 
     var isIntset: Bool { integers != nil }
     var count: Int { integers?.count ?? table.count }
@@ -186,9 +191,9 @@ final class SetObject {
     func add(_ member: ByteString, limits: KeyspaceSettings) -> Bool {
         if let integers {
             if let number = member.integer {
-                let (place, found) = SetObject.find(number, in: integers)
+                let (position, found) = SetObject.find(number, in: integers)
                 if found { return false }
-                self.integers!.insert(number, at: place)
+                self.integers!.insert(number, at: position)
                 if integers.count + 1 > limits.setIntsetEntries { convert() }
                 return true
             }
@@ -202,8 +207,8 @@ final class SetObject {
     func remove(_ member: ByteString) -> Bool {
         if let integers {
             guard let number = member.integer else { return false }
-            let (place, found) = SetObject.find(number, in: integers)
-            if found { self.integers!.remove(at: place) }
+            let (position, found) = SetObject.find(number, in: integers)
+            if found { self.integers!.remove(at: position) }
             return found
         }
         return table.remove(member) != nil
@@ -236,7 +241,8 @@ final class SetObject {
     }
 
     private static func find(_ number: Int64, in integers: ContiguousArray<Int64>) -> (Int, found: Bool) {
-        var (low, high) = (0, integers.count)
+        var low = 0
+        var high = integers.count
         while low < high {
             let middle = (low + high) / 2
             if integers[middle] < number { low = middle + 1 } else { high = middle }
@@ -253,7 +259,9 @@ final class SortedObject {
     init(hash: SeededHash) { table = HashTable(hash: hash) }
 
     init(copying other: SortedObject) {
-        (table, tree, isListpack) = (other.table, other.tree, other.isListpack)
+        table = other.table
+        tree = other.tree
+        isListpack = other.isListpack
     }
 
     var count: Int { table.count }
@@ -265,23 +273,23 @@ final class SortedObject {
     /// - Returns: Whether the member is new.
     @discardableResult
     func set(_ member: ByteString, _ score: Double, limits: KeyspaceSettings) -> Bool {
-        let place = table.index(of: member)
-        if isListpack, place == nil,
+        let index = table.index(of: member)
+        if isListpack, index == nil,
             table.count >= limits.sortedListpackEntries || member.count > limits.sortedListpackValue
         {
             isListpack = false
         }
         let score = score == 0 && isListpack ? 0 : score
-        guard let place else {
+        guard let index else {
             table.insert(member, score)
             tree.insert(member, score: score)
             return true
         }
-        let old = table[place].value
+        let old = table[index].value
         if old != score {
             tree.remove(member, score: old)
-            tree.insert(table[place].key, score: score)
-            table[place].value = score
+            tree.insert(table[index].key, score: score)
+            table[index].value = score
         }
         return false
     }

@@ -8,7 +8,8 @@ extension DataTests {
     @Test("an agent's copies share one caller, which is replaced when it dies or the trust changes")
     func sharedCaller() async throws {
         try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             func processes(_ member: String, of workload: String) async throws -> [Int] {
                 try JSON(parsing: try await a.mesh("status", "--json").output)["instances"].list
                     .filter { $0["workload"].text == workload }.compactMap { $0[member].number }

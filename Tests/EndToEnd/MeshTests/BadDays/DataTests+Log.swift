@@ -56,11 +56,11 @@ private struct Bookings {
 
     /// Holds up all jobs that use one of the host's stores.
     func lock(_ purpose: String, on host: Host) async throws -> Int32 {
-        let folder = host.mesh.state + "/volumes/.snapshots"
-        let name = try FileManager.default.contentsOfDirectory(atPath: folder).first {
+        let directory = host.mesh.state + "/volumes/.snapshots"
+        let name = try FileManager.default.contentsOfDirectory(atPath: directory).first {
             $0.hasPrefix(purpose) && $0.hasSuffix(".lock")
         }
-        let file = open("\(folder)/\(try #require(name))", O_RDONLY | O_CLOEXEC)
+        let file = open("\(directory)/\(try #require(name))", O_RDONLY | O_CLOEXEC)
         try await eventually("the lock of \(purpose)", within: DataTests.slow) {
             flock(file, LOCK_EX | LOCK_NB) == 0
         }
@@ -74,7 +74,8 @@ extension DataTests {
     )
     func postgresLog() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let disk = b.mesh.state + "/volumes"
             try await b.succeed(["mkdir", "-p", "-m", "700", b.mesh.state, disk])
             try await b.succeed(["mount", "-t", "tmpfs", "-o", "size=400m,mode=700", "mesh-test", disk])

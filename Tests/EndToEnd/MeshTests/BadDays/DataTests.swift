@@ -66,7 +66,7 @@ struct DataTests {
 
         """
 
-    private func compose(_ host: Host, greeting: String) throws -> String {
+    private func compose(_ host: Host, hello: String) throws -> String {
         try host.mesh.write(
             """
             name: shop
@@ -81,7 +81,7 @@ struct DataTests {
                 x-mesh: {copies: 2}
               web:
                 image: shop
-                command: [sh, -c, "echo \(greeting) >/tmp/greeting; exec busybox httpd -f -p 8080 -h /srv"]
+                command: [sh, -c, "echo \(hello) >/tmp/greeting; exec busybox httpd -f -p 8080 -h /srv"]
                 stop_signal: SIGKILL
                 ports: ["8080:8080"]
             volumes: {data: {}}
@@ -115,10 +115,12 @@ struct DataTests {
     @Test("the first host burns, and the command on the screen brings back pages, data and deploys")
     func firstHostBurns() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             // The image lies on the first host alone.
             try await succeed(a, "image", "import", try await shopImage(a.mesh), "shop")
-            let invited = try await succeed(a, "apply", "--invite", "2", try compose(a, greeting: "hello"))
+            let invited = try await succeed(a, "apply", "--invite", "2", try compose(a, hello: "hello"))
             let code = try #require(invited.split(whereSeparator: \.isWhitespace).max { $0.count < $1.count })
             for guest in [b, c] { try await succeed(guest, "join", "--host", guest.name, String(code)) }
             let first = try await ownName(a)
@@ -150,7 +152,7 @@ struct DataTests {
             #expect(removed.contains("shop/db begins with the newest copy, which is "), "\(removed)")
             try await eventually("the data", within: Self.slow) { try await get("", c) == "hello 4" }
             #expect(try await get("add", c) == "hello 5")
-            try await succeed(c, "apply", try compose(c, greeting: "again"))
+            try await succeed(c, "apply", try compose(c, hello: "again"))
             try await eventually("the new version") { try await get("", b) == "again 5" }
             try await eventually("a new copy", within: Self.slow) {
                 try await holders(of: "shop/data", c) == [holder == "b" ? "c" : "b"]
@@ -162,7 +164,7 @@ struct DataTests {
 
     /// A service with two volumes on the first host, and another one that shares one of them.
     ///
-    /// - Returns: the folder in which it acknowledges rows.
+    /// - Returns: the directory in which it acknowledges rows.
     private func startLedger(on host: Host, copies: Int) async throws -> String {
         let out = try NetworkShare.directory()
         try await succeed(host, "image", "import", try await Ledger.image(host.mesh), "ledger")
@@ -194,7 +196,7 @@ struct DataTests {
         }
     }
 
-    private func folders(_ host: Host) -> [String] {
+    private func directories(_ host: Host) -> [String] {
         ((try? FileManager.default.contentsOfDirectory(atPath: host.mesh.state + "/volumes/bank")) ?? [])
             .sorted()
     }
@@ -204,7 +206,9 @@ struct DataTests {
     )
     func moves() async throws {
         try await LocalNetwork.with("a", "b", "guest") { hosts in
-            let (a, b, guest) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let guest = hosts[2]
             let out = try await startLedger(on: a, copies: 1)
             try await join([b], to: a)
             try await join([guest], to: a, mayRun: "other/*")
@@ -219,8 +223,8 @@ struct DataTests {
             let moved = try await succeed(b, "volume", "move", "data", "b")
             #expect(moved.hasPrefix("bank/clerk, bank/ledger: has moved to b with its data"), "\(moved)")
             try await grows(out)
-            #expect(folders(b) == ["data", "notes"])
-            try await eventually("the room to be given back") { folders(a).isEmpty }
+            #expect(directories(b) == ["data", "notes"])
+            try await eventually("the room to be given back") { directories(a).isEmpty }
 
             try await succeed(a, "drain", "b")
             try await grows(out)
@@ -284,9 +288,9 @@ struct DataTests {
             try await succeed(a, "restart", "bank/ledger")
             try await a.reconnect()
             try await eventually("the former volumes to be kept aside", within: Self.slow) {
-                folders(a).count { $0.contains("@") } == 2
+                directories(a).count { $0.contains("@") } == 2
             }
-            let notes = try #require(folders(a).first { $0.hasPrefix("notes@") })
+            let notes = try #require(directories(a).first { $0.hasPrefix("notes@") })
             #expect(FileManager.default.fileExists(atPath: "\(a.mesh.state)/volumes/bank/\(notes)/large"))
             #expect(try await succeed(a, "volume", "list").contains("bank/\(notes)"))
 

@@ -60,7 +60,8 @@ struct DrainTests {
         arguments: Starter.allCases)
     func imageVolume(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", as: starter) { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await start("  db: {\(Self.idle), user: www-data}", on: hosts, declaring: "/data")
             _ = try await shell("echo first >/data/rows; busybox chmod 700 /data", in: "db", a)
             // Only a has the image when the drain begins.
@@ -93,7 +94,8 @@ struct DrainTests {
     )
     func failedDrain() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let disk = b.mesh.state + "/volumes"
             try await b.succeed(["mkdir", "-p", "-m", "700", b.mesh.state, disk])
             try await b.succeed(["mount", "-t", "tmpfs", "-o", "size=4m,mode=700", "mesh-test", disk])
@@ -158,7 +160,8 @@ struct DrainTests {
     )
     func frozenReader() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             for host in hosts { try await host.installSecondRelease() }
             let services =
                 "  db: {\(Self.idle), volumes: [data:/data]}\n  web: {\(Self.idle), volumes: ['data:/data:ro']}"

@@ -54,29 +54,30 @@ struct FaultTests {
         "a full disk holds up records and no flow, and clears by itself", arguments: [Setting(.veth, .root)])
     func fullDisk(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let folder = mesh.state + "/records"
+            let directory = mesh.state + "/records"
             mkdir(mesh.state, 0o700)
-            mkdir(folder, 0o700)
-            let mounted = try await mesh.host("mount", "-t", "tmpfs", "-o", "size=64k", "mesh-test", folder)
+            mkdir(directory, 0o700)
+            let mounted = try await mesh.host(
+                "mount", "-t", "tmpfs", "-o", "size=64k", "mesh-test", directory)
             try #require(mounted.isSuccess, "\(mounted)")
             do {
-                try await fillAndClear(mesh, folder)
-                _ = try await mesh.host("umount", "-l", folder)
+                try await fillAndClear(mesh, directory)
+                _ = try await mesh.host("umount", "-l", directory)
             } catch {
-                _ = try await mesh.host("umount", "-l", folder)
+                _ = try await mesh.host("umount", "-l", directory)
                 throw error
             }
         }
     }
 
-    private func fillAndClear(_ mesh: Mesh, _ folder: String) async throws {
+    private func fillAndClear(_ mesh: Mesh, _ directory: String) async throws {
         let server = try mesh.peer(Peer.readsThenAnswers)
         try await server.listens(on: 7000)
-        _ = try await mesh.host("sh", "-c", "head -c 1M /dev/zero > \(folder)/filler 2>/dev/null; true")
+        _ = try await mesh.host("sh", "-c", "head -c 1M /dev/zero > \(directory)/filler 2>/dev/null; true")
         let client = try await mesh.ask(Peer.sendsThenReads, "100000")
         #expect(client.line == "got 100000", "\(client)")
         try await eventually("records to wait for the disk") { try await metric("pressed", of: server) == 1 }
-        unlink(folder + "/filler")
+        unlink(directory + "/filler")
         try await eventually("the disk to clear") { try await metric("pressed", of: server) == 0 }
         let again = try await mesh.ask(Peer.sendsThenReads, "100000")
         #expect(again.line == "got 100000", "\(again)")
@@ -86,8 +87,8 @@ struct FaultTests {
     }
 
     private func metric(_ name: String, of server: Running) async throws -> Int {
-        let folder = try await server.instanceFolder()
-        let text = AdminSocket.text("/metrics", of: folder) ?? ""
+        let directory = try await server.instanceDirectory()
+        let text = AdminSocket.text("/metrics", of: directory) ?? ""
         let line = text.split(separator: "\n").first { $0.hasPrefix("mesh_records_\(name)") }
         return line.flatMap { Double($0.split(separator: " ").last ?? "") }.map { Int($0) } ?? -1
     }

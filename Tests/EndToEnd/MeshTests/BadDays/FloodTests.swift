@@ -1,4 +1,4 @@
-// Strangers who send what looks like handshakes, more of it than a sidecar has slots for.
+// Unauthenticated peers who send what looks like handshakes, more of it than a sidecar has slots for.
 
 import Foundation
 import Glibc
@@ -60,15 +60,16 @@ struct FloodTests {
     @Test("an honest caller gets through a flood of bogus handshakes", arguments: Setting.pairs)
     func honest(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (port, door) = (try FreePort.next(), try FreePort.next())
+            let port = try FreePort.next()
+            let tapPort = try FreePort.next()
             let file = "\(mesh.work)/flight"
             let tap = try mesh.start(
-                mesh.python("tap", Self.tap, "\(door)", "\(port)", file), as: "tap")
+                mesh.python("tap", Self.tap, "\(tapPort)", "\(port)", file), as: "tap")
             try await tap.says("listening")
             try Nginx.write(mesh, name: "web", port: 8080)
             let web = try mesh.launch(
                 "web", serves: ["8080"], accepts: ["*"],
-                options: ["--listen", "127.0.0.1:\(port)", "--advertise", "127.0.0.1:\(door)"],
+                options: ["--listen", "127.0.0.1:\(port)", "--advertise", "127.0.0.1:\(tapPort)"],
                 command: Nginx.command(mesh, "web"))
             try await web.listens(on: 8080)
             let page = ["curl", "-sS", "--max-time", "20", "http://web.mesh:8080/"]

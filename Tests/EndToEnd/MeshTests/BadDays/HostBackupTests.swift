@@ -78,8 +78,9 @@ struct HostBackupTests {
     @Test("a database that writes without rest starts whole from a host's backup")
     func database() async throws {
         try await LocalNetwork.with("a", "spare") { hosts in
-            let (a, spare) = (hosts[0], hosts[1])
-            let out = a.mesh.makeFolder("out")
+            let a = hosts[0]
+            let spare = hosts[1]
+            let out = a.mesh.makeDirectory("out")
             try await a.does(["image", "import", try await Ledger.image(a.mesh), "ledger"])
             let options = ["--image", "ledger", "--volume", "data:/data", "--volume", "\(out):/out"]
             let ledger = try a.launch("ledger", options, ["sh", "/ledger"])

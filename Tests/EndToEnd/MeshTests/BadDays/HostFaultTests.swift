@@ -31,9 +31,9 @@ struct HostFaultTests {
             }
             for (index, host) in hosts.enumerated() {
                 #expect(try JSON(parsing: await host.mesh("hosts", "--json").output).list.count == 2)
-                // Greetings of the other domain are nothing to speak of.
-                for stranger in index < 2 ? [3, 4] : [1, 2] {
-                    #expect(!host.nodeLog.contains("10.79.0.\(stranger):"), "\(host.name): \(host.nodeLog)")
+                // LAN announcements of the other domain are nothing to speak of.
+                for outsider in index < 2 ? [3, 4] : [1, 2] {
+                    #expect(!host.nodeLog.contains("10.79.0.\(outsider):"), "\(host.name): \(host.nodeLog)")
                 }
             }
         }
@@ -62,7 +62,8 @@ struct HostFaultTests {
     @Test("while the nodes of both hosts are killed, and come back, no call between peers fails")
     func nodes() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let joined = try await b.mesh("join", "--host", "b", try await a.invite("--may-run", "*"))
             #expect(joined.isSuccess, "\(joined)")
             try await web(a)
@@ -90,8 +91,10 @@ struct HostFaultTests {
     @Test("a relay passes no more bytes a second than its config says")
     func limit() async throws {
         try await Internet.with("keepsPorts", "firewall") { net in
-            let (relay, callee, caller) = (net.hosts[0], net.hosts[1], net.hosts[2])
-            let file = relay.mesh.folder + "/config/node.yaml"
+            let relay = net.hosts[0]
+            let callee = net.hosts[1]
+            let caller = net.hosts[2]
+            let file = relay.mesh.directory + "/config/node.yaml"
             let lines = try String(contentsOfFile: file, encoding: .utf8)
             try relay.mesh.write(lines + "relay: 256KB\n", to: file)
             try await relay.succeed(["mesh", "node", "reload"])

@@ -18,7 +18,7 @@ struct LedgerHosts {
         """
 
     let hosts: [Host]
-    /// The folder in which the service acknowledges rows.
+    /// The directory in which the service acknowledges rows.
     let out: String
 
     /// Starts the service on the first host.
@@ -87,7 +87,7 @@ struct LedgerHosts {
             ?? list
     }
 
-    func folder(on host: Host) -> String { host.mesh.state + "/volumes/bank" }
+    func directory(on host: Host) -> String { host.mesh.state + "/volumes/bank" }
 
     /// The run that wrote each line of /out/runs, without repetitions in a row.
     var runs: [String] {

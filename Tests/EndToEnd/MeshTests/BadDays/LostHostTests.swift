@@ -62,7 +62,7 @@ struct LostHostTests {
                 #expect(barred.error.contains("this host wasn't invited to run shop/shop"), "\(barred)")
             }
             #expect(try await places("db", hosts[0]) == [place])
-            // What the domain doesn't have is kept here alone, as before.
+            // What the domain doesn't have is stored here alone, as before.
             let alone = try await succeed(hosts[2], "apply", "/srv/other.yaml")
             #expect(alone == "default/other: runs\n")
 
@@ -79,7 +79,8 @@ struct LostHostTests {
     @Test("a dead host's data is missed aloud, and goes on older or without only where a person says so")
     func data() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["sleep"])
             for host in hosts {
                 _ = try await succeed(host, "image", "import", host.receive(layout), "small")
@@ -140,7 +141,7 @@ struct LostHostTests {
     @Test("a program that fills the disk is stopped and removed all the same")
     func fullDisk() async throws {
         try await Mesh.with(Setting(.veth, .root)) { mesh in
-            let disk = mesh.makeFolder("disk", mode: 0o700)
+            let disk = mesh.makeDirectory("disk", mode: 0o700)
             let mounted = try await mesh.host(
                 "mount", "-t", "tmpfs", "-o", "size=16m,mode=700", "mesh-test", disk)
             try #require(mounted.isSuccess, "\(mounted)")

@@ -42,7 +42,10 @@ struct ManagerTests {
     @Test("once the first of three hosts is lost, another one removes it, deploys, locks and invites")
     func firstHostLost() async throws {
         try await LocalNetwork.with("a", "b", "c", "d") { hosts in
-            let (a, b, c, d) = (hosts[0], hosts[1], hosts[2], hosts[3])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
+            let d = hosts[3]
             try await found([a, b, c])
             let first = try await a.ownName()
             try await a.does(["apply", try a.sleeper("w2", "hosts: [c]", "environment: [TOKEN=hush]")])
@@ -78,7 +81,10 @@ struct ManagerTests {
     @Test("a host that was off meets a manager that it has never heard of")
     func gap() async throws {
         try await LocalNetwork.with("a", "b", "c", "d") { hosts in
-            let (a, b, c, d) = (hosts[0], hosts[1], hosts[2], hosts[3])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
+            let d = hosts[3]
             try await c.does(["join", "--host", "c", try await a.invite("--may-run", "*")])
             let checked = try await a.mesh("check")
             #expect(checked.output.contains("mesh hosts promote"), "\(checked)")
@@ -102,7 +108,9 @@ struct ManagerTests {
         let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
         let environment = ["MESH_ISSUER_SECONDS": isLong ? "60" : "30"]
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             let code = try await a.does(["invite", "--managers"], environment: environment).code
             try await b.does(["join", "--host", "b", code], environment: environment)
             try await c.does(["join", "--host", "c", try await a.invite("--may-run", "*")])
@@ -162,7 +170,8 @@ struct ManagerTests {
     @Test("two managers that have removed each other both go on, and one joins the other again")
     func apart() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.does(["join", "--host", "b", try await a.invite("--managers")])
             let first = try await a.ownName()
             try await a.cutOff()
@@ -179,7 +188,9 @@ struct ManagerTests {
     @Test("a manager is removed while it is cut off, and the hosts that stay come to one outcome")
     func removedWhileCut() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try await found(hosts)
             try await a.does(["apply", try a.sleeper("w2", "hosts: [c]")])
             try await eventually("w2 to be known on b") { try await b.places("w2") == ["c"] }
@@ -221,23 +232,25 @@ struct ManagerTests {
     @Test("a manager with a full disk says so, and keeps a lock and a removal once there is room")
     func fullDisk() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             // Its policies lie on a small disk of their own.
-            let folder = c.mesh.state + "/policy"
-            try await c.succeed(["install", "-d", "-m", "700", c.mesh.state, folder])
-            try await c.succeed(["mount", "-t", "tmpfs", "-o", "size=64k,mode=700", "mesh-test", folder])
-            defer { umount2(folder, Int32(MNT_DETACH)) }
+            let directory = c.mesh.state + "/policy"
+            try await c.succeed(["install", "-d", "-m", "700", c.mesh.state, directory])
+            try await c.succeed(["mount", "-t", "tmpfs", "-o", "size=64k,mode=700", "mesh-test", directory])
+            defer { umount2(directory, Int32(MNT_DETACH)) }
             try await found(hosts)
             let first = try await a.ownName()
             await a.stopHard()
-            try await c.succeed(["sh", "-c", #"! cat /dev/zero >"$1/filler""#, "sh", folder])
+            try await c.succeed(["sh", "-c", #"! cat /dev/zero >"$1/filler""#, "sh", directory])
 
             let lock = try await c.mesh("lock", "w9", "--ttl", "1h")
             #expect(!lock.isSuccess && lock.error.contains("make room on that disk"), "\(lock)")
             try await eventually("the lock on b") { try await b.locks() == ["default/w9"] }
             try await b.does(["hosts", "remove", first])
             try await eventually("the removal on c") { try await c.managers() == ["b", "c"] }
-            unlink(folder + "/filler")
+            unlink(directory + "/filler")
             try await eventually("the policy on c's disk") {
                 try await c.mesh("policy", "show").output.contains("host \(first)")
             }
@@ -252,11 +265,11 @@ struct ManagerTests {
 
     /// - Returns: the name of the first host.
     private func foundByRelease(_ hosts: [Host]) async throws -> String {
-        let folder = hosts[0].mesh.makeFolder("released")
-        try await hosts[0].mesh.unpack(Self.release, into: folder)
-        for host in hosts { try await host.receive(folder) }
+        let directory = hosts[0].mesh.makeDirectory("released")
+        try await hosts[0].mesh.unpack(Self.release, into: directory)
+        for host in hosts { try await host.receive(directory) }
         func old(_ host: Host, _ words: String...) async throws -> String {
-            let outcome = try await host.start([folder + "/mesh"] + words, as: words[0]).outcome()
+            let outcome = try await host.start([directory + "/mesh"] + words, as: words[0]).outcome()
             try #require(outcome.isSuccess, "\(outcome)")
             return outcome.output
         }
@@ -283,7 +296,9 @@ struct ManagerTests {
         .enabled(if: hasRelease, "no release is there: name its folder in MESH_RELEASED"))
     func standby() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             let first = try await foundByRelease(hosts)
             for host in hosts { try await upgrade(host) }
             for host in [b, c] {
@@ -311,7 +326,8 @@ struct ManagerTests {
         .enabled(if: hasRelease, "no release is there: name its folder in MESH_RELEASED"))
     func confirmed() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (b, c) = (hosts[1], hosts[2])
+            let b = hosts[1]
+            let c = hosts[2]
             let first = try await foundByRelease(hosts)
             for host in hosts { await host.stopHard() }
             for host in [b, c] { try await upgrade(host) }
@@ -349,15 +365,18 @@ struct ManagerTests {
             if: hasRelease && ReleasedTests.isThere, "no release is there: name its folder in MESH_RELEASED"))
     func mixed() async throws {
         try await LocalNetwork.with("a", "b", "c", "d") { hosts in
-            let (a, b, c, d) = (hosts[0], hosts[1], hosts[2], hosts[3])
-            var folders: [String: String] = [:]
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
+            let d = hosts[3]
+            var directories: [String: String] = [:]
             for (host, archive) in [(c, Self.release), (d, ReleasedTests.release + "/bin.tar.xz")] {
-                let folder = host.mesh.makeFolder("released")
-                try await host.mesh.unpack(archive, into: folder)
-                folders[host.name] = folder
+                let directory = host.mesh.makeDirectory("released")
+                try await host.mesh.unpack(archive, into: directory)
+                directories[host.name] = directory
             }
             func old(_ host: Host, _ words: String...) async throws -> String {
-                let outcome = try await host.start([folders[host.name]! + "/mesh"] + words, as: words[0])
+                let outcome = try await host.start([directories[host.name]! + "/mesh"] + words, as: words[0])
                     .outcome()
                 try #require(outcome.isSuccess, "\(outcome)")
                 return outcome.output
@@ -365,7 +384,8 @@ struct ManagerTests {
             let code = try await a.invite("--managers", "--hosts", "2")
             try await b.does(["join", "--host", "b", code])
             _ = try await old(c, "join", "--host", "c", code)
-            let (request, grant) = (d.mesh.work + "/request", a.mesh.work + "/grant")
+            let request = d.mesh.work + "/request"
+            let grant = a.mesh.work + "/grant"
             _ = try await old(d, "trust", "request", "--host", "d", "--out", request)
             try await a.receive(request)
             try await a.does(["trust", "sign", request, "--root", a.mesh.state + "/trust", "--out", grant])
@@ -377,7 +397,7 @@ struct ManagerTests {
             try await server.listens(on: 8080)
             let clients = try [c, d].map { host in
                 try host.start(
-                    [folders[host.name]! + "/mesh-launch", "--name", "client", "--call", "echo", "--"]
+                    [directories[host.name]! + "/mesh-launch", "--name", "client", "--call", "echo", "--"]
                         + (try host.mesh.python("client.py", Self.client)), as: "client")
             }
             for client in clients { try await client.says("connected") }
@@ -404,7 +424,7 @@ struct ManagerTests {
         try await manager.does(["apply", try manager.sleeper("w1", "hosts: [\(host.name)]")])
         try await eventually("w1 to run") { try await manager.places("w1") == [host.name] }
         _ = try await manager.invite()
-        // They run programs from the first host's folder.
+        // They run programs from the first host's directory.
         for host in [host, manager] { await host.stopHard() }
     }
 }

@@ -17,9 +17,11 @@ struct PressureTests {
     @Test("an instance leaves a host whose disk is nearly full, and mesh why says so")
     func disk() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b, signal) = (hosts[0], hosts[1], hosts[1].mesh.work + "/fill")
+            let a = hosts[0]
+            let b = hosts[1]
+            let signal = hosts[1].mesh.work + "/fill"
             var disk = statvfs()
-            if statvfs(a.mesh.folder, &disk) == 0, disk.f_bavail < disk.f_blocks / 16 {
+            if statvfs(a.mesh.directory, &disk) == 0, disk.f_bavail < disk.f_blocks / 16 {
                 try Skip.now("the other host's disk is nearly full itself")
             }
             let code = try await a.invite("--may-run", "*/*")

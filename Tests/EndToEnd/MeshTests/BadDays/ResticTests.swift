@@ -1,4 +1,4 @@
-// `backup:`, by restic into a folder and to another host.
+// `backup:`, by restic into a directory and to another host.
 
 import Foundation
 import Glibc
@@ -38,8 +38,8 @@ struct ResticTests {
         try JSON(parsing: check.output)["findings"].list.first { $0["subject"].text == "backups" }
     }
 
-    private func names(_ folder: String) -> [String] {
-        (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+    private func names(_ directory: String) -> [String] {
+        (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
     }
 
     @Test(
@@ -52,7 +52,8 @@ struct ResticTests {
                 try await mesh.start(["mesh"] + words, as: words[0], environment: variables).outcome(
                     within: Self.slow)
             }
-            let (out, repository) = (mesh.makeFolder("out"), mesh.work + "/repository")
+            let out = mesh.makeDirectory("out")
+            let repository = mesh.work + "/repository"
             func apply(_ more: String, to place: String? = nil) async throws -> Outcome {
                 let file = try compose(
                     mesh, runs: "exec sh /ledger", volumes: ", \"\(out):/out\"",
@@ -81,7 +82,7 @@ struct ResticTests {
             let well = try #require(try finding(try await type("check", "--json")))
             #expect(well["state"].text == "ok" && well["text"].text?.contains("never") == false, "\(well)")
             #expect(names(repository + "/snapshots").count == 1)
-            // A trial that wrote to the host's folder would repeat a number.
+            // A trial that wrote to the host's directory would repeat a number.
             let numbers = Ledger.acknowledged(in: out)
             #expect(zip(numbers, numbers.dropFirst()).allSatisfy { $0 < $1 })
 
@@ -95,7 +96,7 @@ struct ResticTests {
             #expect(try await type("volume", "backup", "bank/data").error.contains("as root: install -d -o "))
             #expect(try await type("rm", "bank/ledger").isSuccess)
 
-            let new = mesh.makeFolder("new", mode: 0o700)
+            let new = mesh.makeDirectory("new", mode: 0o700)
             let variables = ["MESH_STATE_DIR": new, "RESTIC_PASSWORD": key]
             let words = try await type(
                 "volume", "restore", "--backup", "bank/data", repository, with: variables)
@@ -132,9 +133,9 @@ struct ResticTests {
         try await host.succeed(["sh", "-c", "head -c \(megabytes)M /dev/urandom >\(file)"])
     }
 
-    private func mountSmallDisk(at folder: String, on host: Host) async throws {
-        try await host.succeed(["mkdir", "-p", "-m", "700", host.mesh.state, folder])
-        try await host.succeed(["mount", "-t", "tmpfs", "-o", "size=12m,mode=700", "mesh-test", folder])
+    private func mountSmallDisk(at directory: String, on host: Host) async throws {
+        try await host.succeed(["mkdir", "-p", "-m", "700", host.mesh.state, directory])
+        try await host.succeed(["mount", "-t", "tmpfs", "-o", "size=12m,mode=700", "mesh-test", directory])
     }
 
     @Test(
@@ -202,15 +203,15 @@ struct ResticTests {
             #expect(restored.error.contains("bank/ledger begins with it on b"), "\(restored)")
             try await eventually("the service on b", within: Self.slow) { starts(on: b) == 2 }
             // The small disk moves to the new host.
-            let moved = hosts[3].mesh.makeFolder("disk")
+            let moved = hosts[3].mesh.makeDirectory("disk")
             try await hosts[3].succeed(["mount", "--bind", disk, moved])
             defer { umount2(moved, Int32(MNT_DETACH)) }
-            try await beginAnew(on: hosts[3], from: moved + repository.dropFirst(disk.count), key: key)
+            try await beginAgain(on: hosts[3], from: moved + repository.dropFirst(disk.count), key: key)
         }
     }
 
-    /// A host of no domain restores from the folder, and goes on with backups into it until the disk is full.
-    private func beginAnew(on host: Host, from repository: String, key: String) async throws {
+    /// A host of no domain restores from the directory, and goes on with backups into it until the disk is full.
+    private func beginAgain(on host: Host, from repository: String, key: String) async throws {
         let restored = try await type(
             host, "volume", "restore", "--backup", "bank/data", repository, key: key)
         try #require(restored.isSuccess, "\(restored)")

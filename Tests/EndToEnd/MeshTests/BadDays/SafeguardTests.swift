@@ -30,7 +30,8 @@ struct SafeguardTests {
     )
     func ignoredSettings() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await importImage(on: a, config: ["config.volume=/data"])
             try await DataTests().join([b], to: a)
             let file = """
@@ -50,7 +51,8 @@ struct SafeguardTests {
                 "p/bind: backup has no effect on the host's \(a.mesh.work)/files",
                 "p/nested: copies has no effect on the volume that its image declares at /data",
             ]
-            let (plan, applied) = (try await a.mesh("plan"), try await a.mesh("apply"))
+            let plan = try await a.mesh("plan")
+            let applied = try await a.mesh("apply")
             #expect(plan.isSuccess && applied.isSuccess, "\(plan) \(applied)")
             for text in expected {
                 #expect(
@@ -81,14 +83,15 @@ struct SafeguardTests {
     )
     func reservedNamespace() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let compose = try a.mesh.write(
                 "services: {db: {\(Self.idle), ports: ['8080:80']}}\n", to: "mesh/compose.yaml")
             let pod =
                 "apiVersion: v1\nkind: Pod\nmetadata: {name: db, namespace: mesh}\nspec: {containers: [{name: db, image: box}]}\n"
             for file in [compose, try a.write(pod, to: "pod.yaml"), try a.sleeper("db", "namespace: mesh")] {
-                for verb in ["plan", "apply"] {
-                    let refused = try await a.mesh(verb, file)
+                for subcommand in ["plan", "apply"] {
+                    let refused = try await a.mesh(subcommand, file)
                     #expect(refused.ending == .exited(2), "\(refused)")
                     #expect(
                         (refused.output + refused.error).contains("mesh/db is in the namespace mesh"),
@@ -122,7 +125,8 @@ struct SafeguardTests {
     func closedRule() async throws {
         try Skip.unlessInstalled("caddy")
         try await LocalNetwork.with("a", "outside") { hosts in
-            let (a, outside) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let outside = hosts[1]
             try await importImage(on: a)
             func ingress(_ name: String, _ path: String, _ annotations: String) -> String {
                 let backend = "backend: {service: {name: blog, port: {number: 80}}}"
@@ -168,7 +172,8 @@ struct SafeguardTests {
         arguments: Starter.allCases)
     func firstApplyOnGuest(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", as: starter) { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.type("join", try await a.invite("--managers"))
             try await importImage(on: b)
             try b.mesh.write(
@@ -189,7 +194,8 @@ struct SafeguardTests {
     @Test("commands that follow a join at once wait for the new host's first status")
     func slowGuest() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await importImage(on: a)
             try a.mesh.write(
                 "name: p\nservices: {db: {\(Self.idle), volumes: [data:/data], x-mesh: {hosts: [b]}}}\nvolumes: {data: {}}\n",
@@ -216,7 +222,8 @@ struct SafeguardTests {
     @Test("work that a guest has applied before it joins as a manager outlives the guest")
     func applyBeforeJoining() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.type("apply", try b.sleeper("web"))
             let joined = try await b.mesh("join", try await a.invite("--managers"))
             #expect(

@@ -66,15 +66,17 @@ struct SharedPlaceTests {
         #expect(read.line == names.joined(separator: "\n"), "\(read)")
     }
 
-    private func keyFiles(_ folder: String) -> Int {
-        (try? FileManager.default.contentsOfDirectory(atPath: folder))?.count ?? 0
+    private func keyFiles(_ directory: String) -> Int {
+        (try? FileManager.default.contentsOfDirectory(atPath: directory))?.count ?? 0
     }
 
     @Test(
         "three services on two hosts make one repository with one key, and back up into it at the same time")
     func together() async throws {
         try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
-            let (a, b, place) = (hosts[0], hosts[1], try NetworkShare.directory() + "/backups")
+            let a = hosts[0]
+            let b = hosts[1]
+            let place = try NetworkShare.directory() + "/backups"
             try await importImage(on: a)
             try await DataTests().join([b], to: a)
             let backup = "backup: {to: \(place), keep: 1}"
@@ -104,7 +106,9 @@ struct SharedPlaceTests {
     )
     func vanished() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b, place) = (hosts[0], hosts[1], "/mnt/disk/backups")
+            let a = hosts[0]
+            let b = hosts[1]
+            let place = "/mnt/disk/backups"
             try await importImage(on: a)
             try await apply(["one": "backup: {to: \(place), password: pw}"], on: a)
             try await awaitStates(["ok"], on: a)
@@ -137,7 +141,8 @@ struct SharedPlaceTests {
         arguments: [false, true])
     func damaged(isOnOtherHost: Bool) async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await importImage(on: a)
             try await DataTests().join([b], to: a)
             let target = isOnOtherHost ? "host:b" : "/srv/backups"
@@ -208,7 +213,8 @@ struct SharedPlaceTests {
     @Test("a backup that 0.2.0 has on record and that the repository lacks is made again after the upgrade")
     func missingBackupOfRelease() async throws {
         try await LocalNetwork.with("a") { hosts in
-            let (a, place) = (hosts[0], hosts[0].outside("/srv/backups"))
+            let a = hosts[0]
+            let place = hosts[0].outside("/srv/backups")
             try await a.installSecondRelease()
             try await importImage(on: a)
             try await apply(["one": "backup: {to: /srv/backups, password: pw}"], on: a)
@@ -228,7 +234,8 @@ struct SharedPlaceTests {
     @Test("after an upgrade both keys that 0.2.0 has printed for one place open both backups")
     func twoKeysOfRelease() async throws {
         try await LocalNetwork.with("a") { hosts in
-            let (a, backup) = (hosts[0], "backup: {to: /srv/backups}")
+            let a = hosts[0]
+            let backup = "backup: {to: /srv/backups}"
             try await a.installSecondRelease()
             try await importImage(on: a)
             // One after the other, since the release may otherwise make the repository twice.

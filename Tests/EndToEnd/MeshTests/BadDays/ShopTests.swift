@@ -62,7 +62,8 @@ private struct Shop {
     private var count = 0
 
     init(_ hosts: [Host], hasOneReader: Bool) async throws {
-        (self.hosts, readers) = (hosts, hasOneReader ? ["report"] : ["report", "audit"])
+        self.hosts = hosts
+        readers = hasOneReader ? ["report"] : ["report", "audit"]
         let a = hosts[0]
         let image = try await DataTests().shopImage(a.mesh, with: ["redis-server", "redis-cli"])
         try await type(a, "image", "import", image, "shop")

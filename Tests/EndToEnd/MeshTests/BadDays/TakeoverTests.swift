@@ -12,15 +12,16 @@ struct TakeoverTests {
     func takeover() async throws {
         try await LocalNetwork.with("a", "b", "witness", as: .ordinary) { hosts in
             let bank = try await LedgerHosts(hosts, settings: "takeover: yes")
-            let (a, b, witness) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let witness = hosts[2]
             try await bank.join(b)
             #expect(try await bank.type(a, "plan", "compose.yaml").contains("add a third host as a witness"))
             #expect(try await bank.type(a, "why", "bank/ledger").contains("neither of two hosts can tell"))
             try await bank.join(witness, mayRun: "witness/*")
             try await eventually("the takeover to be ready", within: Self.slow) {
-                let (volume, images) = (
-                    try await bank.volume(on: witness), try await bank.type(b, "image", "list")
-                )
+                let volume = try await bank.volume(on: witness)
+                let images = try await bank.type(b, "image", "list")
                 return volume["takeover"]["ready"].isTrue && images.contains("ledger")
             }
             let copied = Ledger.acknowledged(in: bank.out).last ?? 0
@@ -58,7 +59,7 @@ struct TakeoverTests {
             let before = bank.runs.count
             try await a.reconnect()
             try await eventually("the former data to be kept aside", within: Self.slow) {
-                try FileManager.default.contentsOfDirectory(atPath: bank.folder(on: a)).contains {
+                try FileManager.default.contentsOfDirectory(atPath: bank.directory(on: a)).contains {
                     $0.hasPrefix("data@")
                 }
             }
@@ -75,7 +76,8 @@ struct TakeoverTests {
     func brokenMove() async throws {
         try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
             let bank = try await LedgerHosts(hosts, settings: "copies: 1")
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await bank.join(b)
             try await eventually("b to be ready for data", within: Self.slow) { try await hasAgents(hosts) }
             for isCut in [false, true] {
@@ -138,7 +140,7 @@ struct TakeoverTests {
             try await a.succeed(rate + ["4mbit"])
             try await a.succeed([
                 "sh", "-c", "head -c 40M /dev/urandom >$1; chown --reference $0 $1; mv $1 $0/large",
-                bank.folder(on: a) + "/data", large,
+                bank.directory(on: a) + "/data", large,
             ])
             func isUnderWay() async throws -> Bool {
                 try await b.mesh.host("find", disk + "/.snapshots", "-path", "*/files/*", "-size", "+1500k")
@@ -168,8 +170,8 @@ struct TakeoverTests {
             try await bank.grows()
 
             try await bank.type(b, "volume", "restore", "bank/data")
-            #expect(access(bank.folder(on: b) + "/data/large", F_OK) != 0)
-            try await b.succeed(["tar", "-C", bank.folder(on: b), "-cf", "data.tar", "data"])
+            #expect(access(bank.directory(on: b) + "/data/large", F_OK) != 0)
+            try await b.succeed(["tar", "-C", bank.directory(on: b), "-cf", "data.tar", "data"])
             #expect(try await Ledger.rows(inBackup: "data.tar", b.mesh) >= copied)
         }
     }

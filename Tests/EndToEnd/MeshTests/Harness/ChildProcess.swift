@@ -5,7 +5,7 @@ import Glibc
 import Synchronization
 
 /// How a process ended, exactly.
-enum Ending: Equatable, CustomStringConvertible {
+enum LaunchShutdown: Equatable, CustomStringConvertible {
     case exited(Int32)
     case killed(Int32)
 
@@ -50,12 +50,12 @@ final class ChildProcess: Sendable {
         to: (@convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, Int32) -> Int32).self)
 
     let pid: pid_t
-    private let ending = Mutex<Ending?>(nil)
+    private let ending = Mutex<LaunchShutdown?>(nil)
 
     /// - Parameter words: the program's path or name, looked up on the environment's PATH, and its arguments.
-    init(_ words: [String], environment: [String: String], folder: String, streams: Streams) throws {
-        // env(1) enters the folder, and becomes the program.
-        let words = ["/usr/bin/env", "-C", folder] + words
+    init(_ words: [String], environment: [String: String], directory: String, streams: Streams) throws {
+        // env(1) enters the directory, and becomes the program.
+        let words = ["/usr/bin/env", "-C", directory] + words
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
         defer { posix_spawn_file_actions_destroy(&actions) }
@@ -106,12 +106,12 @@ final class ChildProcess: Sendable {
     }
 
     /// How it ended, or nil while it runs.
-    var ended: Ending? {
+    var ended: LaunchShutdown? {
         ending.withLock { ending in
             if let ending { return ending }
             var status: Int32 = 0
             guard waitpid(pid, &status, WNOHANG) == pid else { return nil }
-            ending = Ending(status: status)
+            ending = LaunchShutdown(status: status)
             return ending
         }
     }

@@ -6,10 +6,10 @@ import Synchronization
 enum Executables {
     static let names = ["mesh-launch", "mesh-sidecar", "mesh-node", "mesh-runner", "mesh"]
 
-    /// The folder that `MESH_TEST_BIN` names, as Scripts/test sets it; else a copy of what SwiftPM put
+    /// The directory that `MESH_TEST_BIN` names, as Scripts/test sets it; else a copy of what SwiftPM put
     /// beside the test's own executable. The copy goes when this process ends.
-    static let folder: Result<String, HarnessError> = {
-        if let folder = ProcessInfo.processInfo.environment["MESH_TEST_BIN"] { return .success(folder) }
+    static let directory: Result<String, HarnessError> = {
+        if let directory = ProcessInfo.processInfo.environment["MESH_TEST_BIN"] { return .success(directory) }
         do {
             return .success(try stage(from: besideTests()))
         } catch {
@@ -23,16 +23,16 @@ enum Executables {
         if let option = arguments.firstIndex(of: "--test-bundle-path"), option + 1 < arguments.count {
             candidates.insert(URL(filePath: arguments[option + 1]).deletingLastPathComponent().path, at: 0)
         }
-        for folder in candidates where access(folder + "/mesh-launch", X_OK) == 0 { return folder }
+        for directory in candidates where access(directory + "/mesh-launch", X_OK) == 0 { return directory }
         throw HarnessError("there is no mesh-launch in \(candidates); build, or set MESH_TEST_BIN")
     }
 
     private static func stage(from built: String) throws -> String {
-        let folder = try Scratch.directory("bin")
+        let directory = try Scratch.directory("bin")
         for name in names {
-            try FileManager.default.copyItem(atPath: "\(built)/\(name)", toPath: "\(folder)/\(name)")
+            try FileManager.default.copyItem(atPath: "\(built)/\(name)", toPath: "\(directory)/\(name)")
         }
-        return folder
+        return directory
     }
 
     /// Executables that run as workloads. A link changes a file's ctime, so that each launch would hash it again,
@@ -42,13 +42,13 @@ enum Executables {
     private static let copies = Mutex<[String: [String]]>([:])
 
     /// Gives a mesh executables of its own, by which its processes are known: hard links, which cost
-    /// nothing, or copies where the folders lie on different disks.
+    /// nothing, or copies where the directories lie on different disks.
     static func link(into own: String) throws {
-        let folder = try folder.get()
+        let directory = try directory.get()
         try copies.withLock { copies in
-            for name in try FileManager.default.contentsOfDirectory(atPath: folder) {
+            for name in try FileManager.default.contentsOfDirectory(atPath: directory) {
                 guard names.contains(name) || name.contains(".so") else { continue }
-                var source = "\(folder)/\(name)"
+                var source = "\(directory)/\(name)"
                 if launched.contains(name) {
                     source = try freeCopy(of: source, among: &copies[name, default: []])
                 }

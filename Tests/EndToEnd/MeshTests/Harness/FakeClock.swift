@@ -35,7 +35,7 @@ struct FakeClock {
 
     /// - Parameter offset: such as `-1d`, to the true time. Never half written.
     func set(_ offset: String) throws {
-        // A state's process has its folder as its root, and looks for the file there.
+        // A state's process has its directory as its root, and looks for the file there.
         let data = FileManager.default.enumerator(atPath: mesh.state + "/data")?.allObjects as? [String] ?? []
         let slots = data.filter { $0.split(separator: "/").count == 3 && $0.contains("/slot-") }
         for root in slots.map({ "\(mesh.state)/data/\($0)" }) + [""] {

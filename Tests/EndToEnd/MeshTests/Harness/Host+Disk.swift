@@ -8,17 +8,17 @@ extension Host {
     private static let ownDirectories = ["/var/tmp", "/srv", "/mnt", "/tmp"]
 
     /// Holds its own directories.
-    private var disk: String { mesh.folder + "/disk" }
+    private var disk: String { mesh.directory + "/disk" }
 
-    var entryScript: String { mesh.folder + "/enter" }
+    var entryScript: String { mesh.directory + "/enter" }
 
     /// Where the test finds a path of this host, such as `/srv/shop`.
-    func outside(_ path: String) -> String { path.hasPrefix(mesh.folder + "/") ? path : disk + path }
+    func outside(_ path: String) -> String { path.hasPrefix(mesh.directory + "/") ? path : disk + path }
 
     func makeDisk() throws {
         let checkout = URL(filePath: #filePath).appending(path: "../../../../..").standardized
         let releases = checkout.appending(path: "../shared").standardized
-        let needed: [String] = [mesh.folder, try NetworkShare.root.get(), checkout.path, releases.path]
+        let needed: [String] = [mesh.directory, try NetworkShare.root.get(), checkout.path, releases.path]
         let kept = needed.filter { path in
             access(path, F_OK) == 0 && Host.ownDirectories.contains { path.hasPrefix($0 + "/") }
         }
@@ -67,13 +67,13 @@ extension Host {
     ///
     /// - Returns: the directory of the copy.
     func saveDisk() async throws -> String {
-        let image = mesh.folder + "/image-\(UInt32.random(in: 0...(.max)))"
-        try await copyDisk(from: mesh.folder, to: image)
+        let image = mesh.directory + "/image-\(UInt32.random(in: 0...(.max)))"
+        try await copyDisk(from: mesh.directory, to: image)
         return image
     }
 
     /// Switches the host off, and gives it the disk of `saveDisk`. Files that still exist keep their inodes, as in a real image.
-    func setBack(to image: String) async throws { try await copyDisk(from: image, to: mesh.folder) }
+    func setBack(to image: String) async throws { try await copyDisk(from: image, to: mesh.directory) }
 
     private func copyDisk(from source: String, to target: String) async throws {
         try Skip.unlessInstalled("rsync")

@@ -26,21 +26,21 @@ extension Host {
         guard FileManager.default.fileExists(atPath: archive) else {
             try Skip.now("release 0.2.0 isn't in ../shared/released/c648c7a7")
         }
-        let folder = mesh.makeFolder("released")
-        try await mesh.unpack(archive, into: folder)
-        try await install(folder)
+        let directory = mesh.makeDirectory("released")
+        try await mesh.unpack(archive, into: directory)
+        try await install(directory)
     }
 
     /// Each file takes the place of the former one at once, as a package's does.
-    func install(_ folder: String, names: [String] = Executables.names) async throws {
+    func install(_ directory: String, names: [String] = Executables.names) async throws {
         let script =
             "from=$1 to=$2; shift 2; for name; do cp $from/$name $to/new && mv $to/new $to/$name || exit; done"
-        try await succeed(["sh", "-c", script, "sh", folder, mesh.bin] + names)
+        try await succeed(["sh", "-c", script, "sh", directory, mesh.bin] + names)
     }
 
     /// Installs this build, and has it take over while the programs run.
     func upgrade() async throws {
-        try await install(try Executables.folder.get())
+        try await install(try Executables.directory.get())
         let words = ["mesh", "upgrade", "--local", "--ready-within", "60"]
         let done = try await start(words, as: "upgrade").outcome(within: .seconds(300))
         try #require(done.isSuccess, "\(done)")

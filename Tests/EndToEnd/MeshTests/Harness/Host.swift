@@ -16,7 +16,7 @@ struct Host {
     init(_ name: String, _ root: Person) async throws {
         self.name = name
         mesh = try Mesh(name: name, person: root, datapath: .veth)
-        network = mesh.folder.split(separator: "/").last! + "-\(name)"
+        network = mesh.directory.split(separator: "/").last! + "-\(name)"
         try makeDisk()
         try await ip("netns", "add", network)
         try await ip("-n", network, "link", "set", "lo", "up")
@@ -26,8 +26,8 @@ struct Host {
     func operated(by person: Person) async throws -> Host {
         guard person.uid != 0 else { return self }
         let owner = "\(person.uid):\(person.gid)"
-        try await succeed(["chown", owner, mesh.folder])
-        try await succeed(["chown", "-R", owner, mesh.work, mesh.folder + "/home"])
+        try await succeed(["chown", owner, mesh.directory])
+        try await succeed(["chown", "-R", owner, mesh.work, mesh.directory + "/home"])
         var host = self
         host.user = person
         return host
@@ -56,7 +56,7 @@ struct Host {
     }
 
     func meet(_ text: String) throws {
-        try mesh.write("mesh: 1\n" + text, to: mesh.folder + "/config/node.yaml")
+        try mesh.write("mesh: 1\n" + text, to: mesh.directory + "/config/node.yaml")
     }
 
     func ip(_ words: String...) async throws { try await succeed(["ip"] + words) }
@@ -104,7 +104,7 @@ struct Host {
     func end() async { await Task { await remove() }.value }
 
     private func remove() async {
-        // One that takes part in what its domain decides does so for good, and what a login has begun goes on, too.
+        // One that takes part in what its domain decides does so permanently, and what a login has begun goes on, too.
         if FileManager.default.fileExists(atPath: mesh.state + "/kept/mesh/hosts")
             || FileManager.default.fileExists(atPath: Login.home(on: self))
         {

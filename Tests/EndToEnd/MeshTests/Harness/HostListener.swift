@@ -2,7 +2,7 @@ import Foundation
 import Glibc
 import Synchronization
 
-/// A server on every address of the host, which greets each caller and counts them.
+/// A server on every address of the host, which answers each caller and counts them.
 final class HostListener: Sendable {
     let port: Int
     private let descriptor: Int32

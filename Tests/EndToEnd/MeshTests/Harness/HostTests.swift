@@ -12,13 +12,14 @@ struct HostTests {
     @Test("they share neither a name nor a file, and one can be cut off, and set back to an earlier disk")
     func separate() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let project = try a.mesh.write("services: {}\n", to: "shop/compose.yaml")
             for host in hosts {
                 #expect(try await shell("hostname | tee /srv/name /tmp/name", on: host).line == host.name)
             }
             #expect(try await shell("cat /srv/name /tmp/name \(project)", on: a).line == "a\na\nservices: {}")
-            #expect(try await shell("cat /srv/name; test -e \(a.mesh.folder)", on: b).ending == .exited(1))
+            #expect(try await shell("cat /srv/name; test -e \(a.mesh.directory)", on: b).ending == .exited(1))
             #expect(try await shell("cat \(b.receive(project))", on: b).isSuccess)
 
             let ping = "ping -c 1 -W 1 10.79.0.1"

@@ -102,8 +102,8 @@ struct Internet {
             """)
     }
 
-    /// Nodes of BitTorrent's hash table by libtorrent, in a network namespace of their own; the first is 203.0.113.100:6881.
-    mutating func strangers(_ count: Int) async throws -> Running {
+    /// Nodes of the DHT by libtorrent, in a network namespace of their own; the first is 203.0.113.100:6881.
+    mutating func outsiders(_ count: Int) async throws -> Running {
         let host = try await Host("strangers", hosts[0].mesh.person)
         routers.append(host)
         try await connect(host)
@@ -121,7 +121,8 @@ struct Internet {
     /// The router of a host is another one, which knows of no connection.
     mutating func replaceRouter(of host: Host) async throws {
         guard let index = routers.firstIndex(where: { $0.name == "\(host.name)-router" }) else { return }
-        let (old, root) = (routers.remove(at: index), host.mesh.person)
+        let old = routers.remove(at: index)
+        let root = host.mesh.person
         await old.end()
         let router = try await Host("\(host.name)-router", root)
         routers.append(router)

@@ -15,14 +15,14 @@ struct Leftovers {
 
     /// Waits a while for everything to be gone; records an issue for what isn't, and ends it.
     func check() async {
-        let deadline = ContinuousClock.now + patience
+        let deadline = ContinuousClock.now + timeout
         var found = all()
         while !found.isEmpty, ContinuousClock.now < deadline {
             try? await Task.sleep(for: .milliseconds(20))
             found = all()
         }
         guard !found.isEmpty else { return }
-        Issue.record("left over of \(mesh.folder):\n\(found.joined(separator: "\n"))")
+        Issue.record("left over of \(mesh.directory):\n\(found.joined(separator: "\n"))")
         mesh.keepLogs()
         killProcesses()
     }
@@ -34,7 +34,7 @@ struct Leftovers {
     /// What there is now, a line each.
     func all() -> [String] {
         processes().map { "process \($0.pid): \($0.words)" }
-            + mesh.instanceFolders.map { "instance folder \($0)" } + sockets() + mounts() + namespaces()
+            + mesh.instanceDirectories.map { "instance folder \($0)" } + sockets() + mounts() + namespaces()
     }
 
     /// Processes with the mesh's mark in their environment, or started from its own executables.
@@ -45,8 +45,8 @@ struct Leftovers {
             guard pid != getpid(), !words.isEmpty else { return nil }
             let program = Link.target(of: "/proc/\(pid)/exe")
             let isOurs =
-                words.holds(mesh.folder + "/") || program?.hasPrefix(mesh.folder + "/") == true
-                || ProcessFile.read("/proc/\(pid)/environ").holds("MESH_TEST_MARK=\(mesh.folder)\0")
+                words.holds(mesh.directory + "/") || program?.hasPrefix(mesh.directory + "/") == true
+                || ProcessFile.read("/proc/\(pid)/environ").holds("MESH_TEST_MARK=\(mesh.directory)\0")
             return isOurs ? (pid, words.replacingOccurrences(of: "\0", with: " ")) : nil
         }
     }
@@ -63,8 +63,8 @@ struct Leftovers {
 
     private func ownLines(of path: String) -> [String] {
         let text = ProcessFile.read(path)
-        guard text.holds(mesh.folder + "/") else { return [] }
-        return text.split(separator: "\n").map(String.init).filter { $0.holds(mesh.folder + "/") }
+        guard text.holds(mesh.directory + "/") else { return [] }
+        return text.split(separator: "\n").map(String.init).filter { $0.holds(mesh.directory + "/") }
     }
 
     /// Network namespaces of workloads in which some process still lives.

@@ -9,11 +9,11 @@ extension Mesh {
     /// Copies the logs to a directory that outlasts the run. Their ends are printed too, since CI keeps only its output.
     func keepLogs() {
         let target =
-            "\(Mesh.keptLogs)/\(turn?.name ?? "other")/\(name)-\(URL(filePath: folder).pathExtension)"
-        var text = "---- the logs of \(name) in \(folder)\n"
+            "\(Mesh.keptLogs)/\(turn?.name ?? "other")/\(name)-\(URL(filePath: directory).pathExtension)"
+        var text = "---- the logs of \(name) in \(directory)\n"
         for path in logPaths {
             guard let content = FileManager.default.contents(atPath: path), !content.isEmpty else { continue }
-            let relative = path.dropFirst(folder.count + 1)
+            let relative = path.dropFirst(directory.count + 1)
             let copy = URL(filePath: "\(target)/\(relative)")
             try? FileManager.default.createDirectory(
                 at: copy.deletingLastPathComponent(), withIntermediateDirectories: true)
@@ -31,8 +31,8 @@ extension Mesh {
             }
         }
         let managed = (try? FileManager.default.subpathsOfDirectory(atPath: state + "/kept")) ?? []
-        return entries(of: folder + "/log")
-            + (instanceFolders + [state]).flatMap(entries).filter { $0.hasSuffix(".log") }
+        return entries(of: directory + "/log")
+            + (instanceDirectories + [state]).flatMap(entries).filter { $0.hasSuffix(".log") }
             + managed.filter { $0.hasSuffix("/output") }.map { "\(state)/kept/\($0)" }
     }
 }

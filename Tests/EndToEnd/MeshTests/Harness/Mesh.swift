@@ -1,14 +1,14 @@
-// One mesh: folders, a node and workloads that nobody else sees, and their end.
+// One mesh: directories, a node and workloads that nobody else sees, and their end.
 
 import Foundation
 import Glibc
 import Synchronization
 import Testing
 
-/// A mesh in a folder of its own. Everything that a test starts is started through it, and ended by it.
+/// A mesh in a directory of its own. Everything that a test starts is started through it, and ended by it.
 final class Mesh: Sendable {
     /// Short, since it begins the paths of sockets.
-    let folder: String
+    let directory: String
     /// Its host's name, for the logs.
     let name: String
     let turn: Turn? = Turn.current
@@ -21,11 +21,11 @@ final class Mesh: Sendable {
     /// give its number to another test's.
     private let networks = Mutex<[String: FileHandle]>([:])
 
-    var bin: String { folder + "/bin" }
-    var runtime: String { folder + "/run" }
-    var state: String { folder + "/state" }
+    var bin: String { directory + "/bin" }
+    var runtime: String { directory + "/run" }
+    var state: String { directory + "/state" }
     /// Files of workloads; theirs to write.
-    var work: String { folder + "/work" }
+    var work: String { directory + "/work" }
 
     /// Runs a test in a mesh of its own, skipped loudly where `setting` can't be had, and checks that
     /// nothing of it is left.
@@ -42,26 +42,26 @@ final class Mesh: Sendable {
 
     /// The meshes of all tests that haven't been closed yet.
     static let living = Mutex<[Mesh]>([])
-    static let folderPrefix = "/tmp/mt."
+    static let directoryPrefix = "/tmp/mt."
 
     init(name: String = "host", person: Person, datapath: Datapath) throws {
-        var template = Array((Mesh.folderPrefix + "XXXXXX").utf8CString)
+        var template = Array((Mesh.directoryPrefix + "XXXXXX").utf8CString)
         guard let made = mkdtemp(&template) else { throw HarnessError("mkdtemp: errno \(errno)") }
-        folder = String(cString: made)
+        directory = String(cString: made)
         self.name = name
         self.person = person
         self.datapath = datapath
         // Others may pass through, since a workload's server may become somebody else.
-        chmod(folder, 0o711)
-        for path in [bin, work, folder + "/home", folder + "/log"] {
+        chmod(directory, 0o711)
+        for path in [bin, work, directory + "/home", directory + "/log"] {
             mkdir(path, 0o755)
             chown(path, person.uid, person.gid)
         }
-        chown(folder, person.uid, person.gid)
+        chown(directory, person.uid, person.gid)
         do {
             try Executables.link(into: bin)
         } catch {
-            try? FileManager.default.removeItem(atPath: folder)
+            try? FileManager.default.removeItem(atPath: directory)
             throw error
         }
         Mesh.living.withLock { $0.append(self) }
@@ -70,10 +70,10 @@ final class Mesh: Sendable {
     /// What its processes find in their environment: nothing of the tester's own.
     var environment: [String: String] {
         [
-            "PATH": "\(bin):\(Installed.searchPath)", "HOME": folder + "/home", "USER": person.name,
+            "PATH": "\(bin):\(Installed.searchPath)", "HOME": directory + "/home", "USER": person.name,
             "LOGNAME": person.name, "LANG": "C.UTF-8", "TERM": "xterm", "SHELL": "/bin/bash",
-            "MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state, "MESH_CONFIG_DIR": folder + "/config",
-            "MESH_CACHE_DIR": folder + "/cache", "MESH_TEST_MARK": folder, "MESH_HOST_TIMEOUT": "40",
+            "MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state, "MESH_CONFIG_DIR": directory + "/config",
+            "MESH_CACHE_DIR": directory + "/cache", "MESH_TEST_MARK": directory, "MESH_HOST_TIMEOUT": "40",
             // Whatever networks the machine is in. `AddressTests` and `OwnNetworkTests` try the default.
             "MESH_ADDRESSES": "198.18.0.0/15",
         ]
@@ -88,7 +88,7 @@ final class Mesh: Sendable {
         input: Int32? = nil
     ) throws -> Running {
         let number = numbers.add(1, ordering: .relaxed).newValue
-        let log = "\(folder)/log/\(number)-\(name.replacingOccurrences(of: "/", with: "."))"
+        let log = "\(directory)/log/\(number)-\(name.replacingOccurrences(of: "/", with: "."))"
         var words = words
         if person.uid != geteuid() {
             words = ["setpriv", "--reuid", person.name, "--regid", "\(person.gid)", "--init-groups"] + words
@@ -96,7 +96,7 @@ final class Mesh: Sendable {
         let streams = ChildProcess.Streams(
             output: log + ".out", error: log + ".err", terminal: terminal, inputDescriptor: input)
         let process = try ChildProcess(
-            words, environment: environment.merging(extra) { $1 }, folder: work, streams: streams)
+            words, environment: environment.merging(extra) { $1 }, directory: work, streams: streams)
         children.withLock { $0.append(process) }
         return Running(mesh: self, name: name, process: process, log: log)
     }
@@ -141,7 +141,7 @@ final class Mesh: Sendable {
         .outcome(within: limit)
     }
 
-    /// Writes a file for workloads, with its folder, and gives it to this mesh's person.
+    /// Writes a file for workloads, with its directory, and gives it to this mesh's person.
     @discardableResult
     func write(_ text: String, to name: String, mode: mode_t = 0o644) throws -> String {
         let path = name.hasPrefix("/") ? name : "\(work)/\(name)"
@@ -156,7 +156,7 @@ final class Mesh: Sendable {
         return path
     }
 
-    func makeFolder(_ name: String, mode: mode_t = 0o755) -> String {
+    func makeDirectory(_ name: String, mode: mode_t = 0o755) -> String {
         let path = "\(work)/\(name)"
         mkdir(path, mode)
         chmod(path, mode)
@@ -194,7 +194,7 @@ final class Mesh: Sendable {
         }.value
         networks.withLock { $0 = [:] }
         Mesh.living.withLock { $0.removeAll { $0 === self } }
-        try? FileManager.default.removeItem(atPath: folder)
+        try? FileManager.default.removeItem(atPath: directory)
     }
 
     var leftovers: Leftovers { Leftovers(of: self, networks: networks.withLock { Set($0.keys) }) }
@@ -213,12 +213,12 @@ final class Mesh: Sendable {
 
     /// Of all that run.
     var sidecarLogs: String {
-        instanceFolders.map {
+        instanceDirectories.map {
             (try? String(contentsOfFile: $0 + "/sidecar.log", encoding: .utf8)) ?? ""
         }.joined()
     }
 
-    var instanceFolders: [String] {
+    var instanceDirectories: [String] {
         let names = try? FileManager.default.contentsOfDirectory(atPath: runtime + "/instances")
         return (names ?? []).sorted().map { "\(runtime)/instances/\($0)" }
     }

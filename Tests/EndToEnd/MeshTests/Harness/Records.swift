@@ -12,10 +12,11 @@ extension Mesh {
 
     /// Every record of all instances of a workload, oldest first.
     func records(of workload: String, namespace: String = "default") -> [JSON] {
-        let folder = "\(state)/records/\(namespace)/\(workload)"
-        let files = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+        let directory = "\(state)/records/\(namespace)/\(workload)"
+        let files = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
         let lines = files.flatMap { file in
-            ((try? String(contentsOfFile: "\(folder)/\(file)", encoding: .utf8)) ?? "").split(separator: "\n")
+            ((try? String(contentsOfFile: "\(directory)/\(file)", encoding: .utf8)) ?? "").split(
+                separator: "\n")
         }
         return lines.compactMap { try? JSON(parsing: String($0)) }
             .sorted { ($0["time"].text ?? "") < ($1["time"].text ?? "") }

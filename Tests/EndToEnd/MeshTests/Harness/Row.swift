@@ -4,14 +4,14 @@ import Foundation
 import Glibc
 import Testing
 
-/// Hosts in a row, of one trust domain, apart from strangers. Each reaches the next, and those behind it through it: host N has
+/// Hosts in a row, of one trust domain, apart from outsiders. Each reaches the next, and those behind it through it: host N has
 /// 10.77.N.1 towards the next one, which has 10.77.N.2.
 struct Row {
     private(set) var hosts: [Host] = []
 
-    /// - Parameter strangers: hosts with a trust domain of their own, which bears the same name.
+    /// - Parameter outsiders: hosts with a trust domain of their own, which bears the same name.
     static func with(
-        _ names: String..., strangers: Set<String> = [], body: ([Host]) async throws -> Void
+        _ names: String..., outsiders: Set<String> = [], body: ([Host]) async throws -> Void
     ) async throws {
         guard geteuid() == 0, let root = Person(uid: 0) else {
             try Skip.now("network namespaces that a veth joins need root")
@@ -21,7 +21,7 @@ struct Row {
         var row = Row()
         try await turn.run {
             for name in names { try await row.add(name, root) }
-            try await row.join(strangers)
+            try await row.join(outsiders)
             try await body(row.hosts)
         } finally: {
             await row.end()
@@ -54,20 +54,21 @@ struct Row {
         }
     }
 
-    private func join(_ strangers: Set<String>) async throws {
-        let members = hosts.filter { !strangers.contains($0.name) }
+    private func join(_ outsiders: Set<String>) async throws {
+        let members = hosts.filter { !outsiders.contains($0.name) }
         try await join(members)
-        for stranger in hosts where strangers.contains(stranger.name) { try await join([stranger]) }
+        for outsider in hosts where outsiders.contains(outsider.name) { try await join([outsider]) }
     }
 
     private func join(_ hosts: [Host]) async throws {
-        let folder = hosts[0].mesh.folder + "/root"
-        try await hosts[0].succeed(["mesh", "trust", "init", "hosts.test", "--root", folder])
+        let directory = hosts[0].mesh.directory + "/root"
+        try await hosts[0].succeed(["mesh", "trust", "init", "hosts.test", "--root", directory])
         for host in hosts {
-            let (request, grant) = (host.mesh.work + "/request", host.mesh.work + "/grant")
+            let request = host.mesh.work + "/request"
+            let grant = host.mesh.work + "/grant"
             try await host.succeed(["mesh", "trust", "request", "--host", host.name, "--out", request])
             try await hosts[0].succeed(
-                ["mesh", "trust", "sign", request, "--root", folder, "--out", grant])
+                ["mesh", "trust", "sign", request, "--root", directory, "--out", grant])
             try await host.succeed(["mesh", "trust", "install", grant])
         }
     }

@@ -6,7 +6,7 @@ import Testing
 
 /// What a program left: how it ended and what it wrote.
 struct Outcome: CustomStringConvertible {
-    let ending: Ending
+    let ending: LaunchShutdown
     let output: String
     let error: String
 
@@ -59,12 +59,12 @@ struct Running: Sendable {
 
     // MARK: Its sidecar
 
-    /// The instance's folder: the one whose sidecar names this launcher.
-    func instanceFolder() async throws -> String {
+    /// The instance's directory: the one whose sidecar names this launcher.
+    func instanceDirectory() async throws -> String {
         try await awaited("an instance of \(name), which said: \(error)") {
-            for folder in mesh.instanceFolders
-            where try AdminSocket.get("/status", of: folder)?["launcher_pid"].number == Int(process.pid) {
-                return folder
+            for directory in mesh.instanceDirectories
+            where try AdminSocket.get("/status", of: directory)?["launcher_pid"].number == Int(process.pid) {
+                return directory
             }
             _ = try mustRun { false }
             return nil
@@ -73,9 +73,9 @@ struct Running: Sendable {
 
     /// `GET` of its sidecar's admin socket, as JSON.
     func admin(_ path: String) async throws -> JSON {
-        let folder = try await instanceFolder()
+        let directory = try await instanceDirectory()
         return try await awaited("an answer of \(name) to \(path)") {
-            try AdminSocket.get(path, of: folder)
+            try AdminSocket.get(path, of: directory)
         }
     }
 

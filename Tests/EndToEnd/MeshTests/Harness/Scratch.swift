@@ -26,7 +26,8 @@ enum Scratch {
     /// Starts a script as this process's user, outside of any mesh.
     static func start(_ script: String, _ arguments: [String]) throws -> ChildProcess {
         try ChildProcess(
-            ["sh", "-ec", script, "sh"] + arguments, environment: ["PATH": Installed.searchPath], folder: "/",
+            ["sh", "-ec", script, "sh"] + arguments, environment: ["PATH": Installed.searchPath],
+            directory: "/",
             streams: ChildProcess.Streams())
     }
 }

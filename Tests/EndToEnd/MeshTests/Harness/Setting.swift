@@ -158,7 +158,7 @@ enum Skip {
     }
 
     /// Ends the test where a program isn't installed.
-    /// Skips where Python's own folder lacks a package.
+    /// Skips where Python's own directory lacks a package.
     static func unlessPython(_ package: String) throws {
         guard access("/usr/lib/python3/dist-packages/\(package)", F_OK) != 0 else { return }
         try now("python3-\(package) isn't installed (Scripts/dependencies test-all)")
@@ -176,8 +176,8 @@ enum Installed {
 
     static func path(of program: String) -> String? {
         if program.hasPrefix("/") { return access(program, X_OK) == 0 ? program : nil }
-        for folder in searchPath.split(separator: ":") where access("\(folder)/\(program)", X_OK) == 0 {
-            return "\(folder)/\(program)"
+        for directory in searchPath.split(separator: ":") where access("\(directory)/\(program)", X_OK) == 0 {
+            return "\(directory)/\(program)"
         }
         return nil
     }

@@ -4,10 +4,10 @@ import Foundation
 enum Sockets {
     /// Established TCP connections, as `local remote` in the kernel's hexadecimal.
     static func connections(of process: Int) -> [String] {
-        let folder = "/proc/\(process)/fd"
-        let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+        let directory = "/proc/\(process)/fd"
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
         let inodes = Set(
-            names.compactMap { Link.target(of: "\(folder)/\($0)") }
+            names.compactMap { Link.target(of: "\(directory)/\($0)") }
                 .filter { $0.hasPrefix("socket:[") }.map { $0.dropFirst("socket:[".count).dropLast() })
         return ["tcp", "tcp6"].flatMap { table -> [String] in
             ProcessFile.read("/proc/\(process)/net/\(table)").split(separator: "\n").dropFirst().compactMap {

@@ -5,15 +5,15 @@ extension Mesh {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../../../.build/tools").standardized
 
-    /// Copies a file or folder that Scripts/test-tools has installed, since this mesh's person may not be able to read the
+    /// Copies a file or directory that Scripts/test-tools has installed, since this mesh's person may not be able to read the
     /// checkout. Skips the test where it is missing.
     @discardableResult
-    func copyTool(_ name: String, into folder: String) throws -> String {
+    func copyTool(_ name: String, into directory: String) throws -> String {
         let source = Mesh.tools.appending(path: name)
         guard access(source.path, F_OK) == 0 else {
             try Skip.now("\(name) isn't installed (Scripts/test-tools)")
         }
-        let copy = "\(folder)/\(source.lastPathComponent)"
+        let copy = "\(directory)/\(source.lastPathComponent)"
         try FileManager.default.copyItem(atPath: source.resolvingSymlinksInPath().path, toPath: copy)
         return copy
     }

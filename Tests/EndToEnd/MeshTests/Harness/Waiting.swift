@@ -5,11 +5,11 @@ import Testing
 
 /// How long anything may take on a slow, loaded machine. Never a measurement.
 /// Short tests stay below a permit's lease, so that its end can't pass for a cut.
-var patience: Duration { Turn.current?.schedule.demand == .short ? .seconds(25) : .seconds(45) }
+var timeout: Duration { Turn.current?.schedule.demand == .short ? .seconds(25) : .seconds(45) }
 
 /// Asks until the answer isn't nil.
 func awaited<Value>(
-    _ what: @autoclosure () -> String, within limit: Duration = patience,
+    _ what: @autoclosure () -> String, within limit: Duration = timeout,
     sourceLocation: SourceLocation = #_sourceLocation,
     _ question: () async throws -> Value?
 ) async throws -> Value {
@@ -31,7 +31,7 @@ func awaited<Value>(
 
 /// Asks until it is so.
 func eventually(
-    _ what: @autoclosure () -> String, within limit: Duration = patience,
+    _ what: @autoclosure () -> String, within limit: Duration = timeout,
     sourceLocation: SourceLocation = #_sourceLocation,
     _ condition: () async throws -> Bool
 ) async throws {

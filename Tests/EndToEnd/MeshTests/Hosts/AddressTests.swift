@@ -105,7 +105,8 @@ struct AddressTests {
         arguments: Datapath.allCases)
     func discovers(_ datapath: Datapath) async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let script = try a.mesh.write(Self.device, to: "device.py")
             let lamp = try b.start(b.mesh.python("device", Self.device, "lamp", "10.79.0.2"), as: "lamp")
             let options = ["--datapath", datapath.rawValue]

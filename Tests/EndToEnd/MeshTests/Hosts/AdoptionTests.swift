@@ -1,4 +1,4 @@
-// A compose project that the last release runs is adopted by this build, and nothing of it is started anew.
+// A compose project that the last release runs is adopted by this build, and nothing of it is started again.
 
 import Foundation
 import Glibc
@@ -31,7 +31,8 @@ struct AdoptionTests {
         arguments: [1, 2])
     func adopts(count: Int) async throws {
         try await LocalNetwork.with(Array(["a", "b"].prefix(count))) { hosts in
-            let (a, old) = (hosts[0], hosts[0].mesh.folder + "/released")
+            let a = hosts[0]
+            let old = hosts[0].mesh.directory + "/released"
             try await a.mesh.unpack(Self.archive, into: old)
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["sleep"])
             for host in hosts {

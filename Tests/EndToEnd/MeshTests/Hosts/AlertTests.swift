@@ -60,9 +60,9 @@ struct AlertTests {
     func alone() async throws {
         try Skip.unlessInstalled("curl", "python3", "promtool")
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
-            let (inbox, hook, mail) = (
-                Inbox(log: mesh.work + "/inbox"), try FreePort.next(), try FreePort.next()
-            )
+            let inbox = Inbox(log: mesh.work + "/inbox")
+            let hook = try FreePort.next()
+            let mail = try FreePort.next()
             let server = try mesh.start(
                 try mesh.python("inbox", Inbox.source, "127.0.0.1", "\(hook)", "\(mail)", inbox.log),
                 as: "inbox")
@@ -143,11 +143,14 @@ struct AlertTests {
     }
 
     @Test(
-        "when the host that sends alerts burns another one tells it, and only managers read its last words or the hook"
+        "when the host that sends alerts burns another one tells it, and only managers read its last output or the hook"
     )
     func burnt() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c, inbox) = (hosts[0], hosts[1], hosts[2], Inbox(log: hosts[2].mesh.work + "/inbox"))
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
+            let inbox = Inbox(log: hosts[2].mesh.work + "/inbox")
             let server = try c.start(
                 try c.mesh.python("inbox", Inbox.source, "10.79.0.3", "80", "25", inbox.log), as: "inbox")
             try await server.says("listens")
@@ -164,7 +167,7 @@ struct AlertTests {
             let refused = try await c.mesh("apply", try c.mesh.write(text, to: "alerts.yaml"))
             #expect(refused.error.contains("this host is no manager"), "\(refused)")
 
-            // A failed job shows which host sends. Its last words are in no order.
+            // A failed job shows which host sends. Its last output are in no order.
             let job = try a.config(
                 "job", "command: [sh, -c, 'echo pass$((6*7))word; exit 3']", "restart: never")
             _ = try await a.mesh("apply", job)

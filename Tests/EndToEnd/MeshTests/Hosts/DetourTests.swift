@@ -35,7 +35,9 @@ struct DetourTests {
     func cut() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             try Skip.unlessInstalled("nft")
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             let code = try await a.invite("--may-run", "*", "--hosts", "2")
             for host in [b, c] {
                 let joined = try await host.mesh("join", "--host", host.name, code)
@@ -109,7 +111,9 @@ struct DetourTests {
     @Test("a host relays calls to a program that has started before the host agreed to relay")
     func lateRelay() async throws {
         try await Row.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try await b.succeed([
                 "ip", "netns", "exec", b.network, "sysctl", "-q", "-w", "net.ipv4.ip_forward=0",
             ])
@@ -133,7 +137,9 @@ struct DetourTests {
     @Test("hosts without an address family in common see each other's work, and nothing runs twice")
     func families() async throws {
         try await LocalNetwork.with("six", "both", "four") { hosts in
-            let (six, both, four) = (hosts[0], hosts[1], hosts[2])
+            let six = hosts[0]
+            let both = hosts[1]
+            let four = hosts[2]
             try await six.address("fd00:79::1/64")
             try await four.address("10.79.0.3/24")
             let code = try await both.invite(

@@ -79,7 +79,8 @@ struct HostGatewayTests {
     @Test("an invitation leaves a connection open, and the program sees the clients of the new host")
     func invited() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await a.type("apply", try echo("web", on: a, "publish: [\"80:7000\"]"))
             let held = try b.start(["nc", "-d", "10.79.0.1", "80"], as: "nc")
             try await held.says("10.79.0.2")
@@ -105,7 +106,8 @@ struct HostGatewayTests {
     func moved() async throws {
         try Skip.unlessInstalled("busybox")
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await ImageMaker(mesh: a.mesh).add("page", ["sh", "busybox", "sleep"])
             let server = "trap 'sleep 1; exit' TERM; busybox httpd -f -p 80 -h /data & wait"
             try await a.type(
@@ -138,7 +140,9 @@ struct HostGatewayTests {
         .enabled(if: FileManager.default.fileExists(atPath: archive), "no release is there"))
     func released() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b, old) = (hosts[0], hosts[1], hosts[0].mesh.folder + "/released")
+            let a = hosts[0]
+            let b = hosts[1]
+            let old = hosts[0].mesh.directory + "/released"
             try await a.mesh.unpack(Self.archive, into: old)
             let code = try await a.type("invite", "--may-run", "*/*", in: old).split(separator: "\n").last
             try await b.type("join", "--host", "b", String(code ?? ""), in: b.receive(old))
@@ -153,11 +157,11 @@ struct HostGatewayTests {
             }
             try await answers(80)
 
-            // The first command of this build replaces the runner. A door that ends comes back without its program.
+            // The first command of this build replaces the runner. A port relay that ends comes back without its program.
             _ = try await a.launchers()
             try await answers(80)
-            let door = try await a.mesh("shutdown", "mesh/default-first")
-            #expect(door.isSuccess, "\(door)")
+            let portRelay = try await a.mesh("shutdown", "mesh/default-first")
+            #expect(portRelay.isSuccess, "\(portRelay)")
             try await answers(80)
 
             // Its instance runs on the host of the release.

@@ -56,7 +56,8 @@ struct HostsListTests {
     @Test("calls between hosts come to the node's one port, and go on without the node")
     func onePort() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await join(hosts)
             try await web(a)
             let client = try b.launch("client", ["--call", "web"], ["sleep", "600"])
@@ -71,10 +72,12 @@ struct HostsListTests {
         }
     }
 
-    @Test("a removed host is cut off everywhere, and comes back by joining anew")
+    @Test("a removed host is cut off everywhere, and comes back by joining again")
     func removed() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try await join(hosts)
             try await web(c)
             let idle = try b.launch("client", ["--call", "web"], ["nc", "-d", "web.mesh", "8080"])

@@ -17,10 +17,11 @@ struct HostsTests {
 
     private let curl = ["curl", "-sS", "-m", "15", "http://web.mesh:8080/"]
 
-    @Test("workloads of two hosts find, trust and call each other; a stranger is refused; an end is told")
+    @Test("workloads of two hosts find, trust and call each other; an outsider is refused; an end is told")
     func two() async throws {
         try await Row.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try a.meet("listen: [\"10.77.0.1:7400\"]\n")
             try b.meet("seeds: [\"10.77.0.1:7400\"]\n")
             let web = try await web(a)
@@ -37,8 +38,8 @@ struct HostsTests {
                 !closed(a, "web").intersection(closed(b, "client")).isEmpty
             }
 
-            let stranger = try await b.launch("stranger", ["--call", "web"], curl).outcome()
-            #expect(stranger.ending == .exited(7), "\(stranger)")
+            let outsider = try await b.launch("stranger", ["--call", "web"], curl).outcome()
+            #expect(outsider.ending == .exited(7), "\(outsider)")
 
             // What nobody there calls isn't told to the other host.
             _ = try a.launch("uncalled", ["--serve", "8081", "--accept", "client"], ["sleep", "600"])
@@ -65,13 +66,15 @@ struct HostsTests {
     @Test("a policy of one host cuts on both, and a host that starts later finds it")
     func policy() async throws {
         try await Row.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try a.meet("listen: [\"10.77.0.1:7400\"]\n")
             try b.meet("listen: [\"10.77.1.1:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
             let web = try await web(a)
             let client = try b.launch("client", ["--call", "web"], ["nc", "-d", "web.mesh", "8080"])
             try await eventually("an idle connection") { try await web.status()["flows_open"].number == 1 }
-            try await a.succeed(["mesh", "trust", "policy-key", "--root", a.mesh.folder + "/root"])
+            try await a.succeed(["mesh", "trust", "policy-key", "--root", a.mesh.directory + "/root"])
             let file = try a.mesh.write(
                 "mesh-policy: 1\nunmatched: configs\nrules: [{deny: {from: default/client}}]\n", to: "p.yaml")
             try await a.succeed(["mesh", "policy", "apply", file])
@@ -98,7 +101,9 @@ struct HostsTests {
     @Test("a host that comes late, and knows only the one between, hears of the others behind it")
     func late() async throws {
         try await Row.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try a.meet("listen: [\"10.77.0.1:7400\"]\n")
             try b.meet("listen: [\"10.77.1.1:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
             _ = try await web(a)
@@ -120,7 +125,8 @@ struct HostsTests {
     @Test("a node takes changed seeds and addresses over while it runs, and keeps its own of a wrong file")
     func reload() async throws {
         try await Row.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             for host in hosts { _ = try host.launch("sleeper", [], ["sleep", "600"]) }
             func neighbours(_ count: Int) async throws {
                 for host in hosts {
@@ -186,7 +192,8 @@ struct HostsTests {
     @Test("a flood of connections that say nothing keeps neither a neighbour nor a caller out")
     func flooded() async throws {
         try await Row.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try a.meet("listen: [\"10.77.0.1:7400\"]\n")
             let web = try await web(a, ["--listen", "10.77.0.1:7500"])
             var floods: [Running] = []

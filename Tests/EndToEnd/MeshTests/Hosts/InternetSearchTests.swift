@@ -1,4 +1,4 @@
-// Hosts find each other again through BitTorrent's hash table, whose nodes are another program's.
+// Hosts find each other again through the DHT, whose nodes are another program's.
 
 import Foundation
 import Testing
@@ -38,7 +38,7 @@ struct InternetSearchTests {
                     try await host.mesh("policy", "show").output.contains("discover: internet")
                 }
             }
-            let strangers = try await internet.strangers(12)
+            let outsiders = try await internet.outsiders(12)
             for host in hosts { await host.stopHard() }
             for (number, host) in hosts.enumerated() {
                 try await host.address("203.0.113.\(50 + number)/24")
@@ -81,7 +81,7 @@ struct InternetSearchTests {
                     FileManager.default.fileExists(atPath: "\(host.mesh.state)/node/hash-table")
                 }
             }
-            #expect(strangers.process.ended == nil)
+            #expect(outsiders.process.ended == nil)
         }
     }
 }

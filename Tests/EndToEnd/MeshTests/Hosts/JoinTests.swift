@@ -23,7 +23,8 @@ struct JoinTests {
     @Test("two commands on two fresh machines, and names answer both ways, as far as the invitation goes")
     func fresh() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let code = try await a.invite("--may-run", "client", "--may-run", "shop")
             #expect(code.count == 71 && !code.contains(" "))
             let joined = try await b.mesh("join", code)
@@ -56,7 +57,9 @@ struct JoinTests {
     @Test("a code is taken in capitals, in several lines and by standard input, once and in time")
     func codes() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             func refusal(_ host: Host, _ words: String...) async throws -> String {
                 let outcome = try await host.mesh("join", words.joined(separator: " "))
                 #expect(outcome.ending == .exited(1) && outcome.output.isEmpty, "\(outcome)")
@@ -151,7 +154,8 @@ struct JoinTests {
     func obstacles() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try Skip.unlessInstalled("faketime")
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let taken = try a.mesh.python(
                 "taken",
                 "import socket, time\ns = socket.create_server(('', 7400))\nprint('up')\ntime.sleep(600)")
@@ -183,7 +187,8 @@ struct JoinTests {
     func belongings() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try Skip.unlessInstalled("redis-cli")
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             func ask(_ words: String...) async throws -> Outcome {
                 let redis = ["redis-cli", "-h", "state.mesh"] + words
                 return try await b.launch("app", ["--consistency", "eventual"], redis).outcome()

@@ -6,7 +6,7 @@ import Testing
 @Suite("A domain of many hosts", .scheduled(.medium))
 struct ManyHostsTests {
     @Test("each has a few neighbours, and hears through them of all hosts and of what it calls")
-    func news() async throws {
+    func updates() async throws {
         let names = (0..<23).map { "h\($0)" }
         try await LocalNetwork.with(names) { hosts in
             let code = try await hosts[0].invite("--may-run", "*", "--hosts", "64")

@@ -17,7 +17,8 @@ struct MovingTests {
         arguments: [["10.79.0.101/24", "10.79.0.102/24"], ["fd00:79::101/64", "fd00:79::102/64"]])
     func moved(to addresses: [String]) async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let joined = try await b.mesh("join", "--host", "b", try await a.invite("--may-run", "*"))
             #expect(joined.isSuccess, "\(joined)")
             for (host, address) in zip(hosts, addresses) { try await host.address(address) }
@@ -42,7 +43,7 @@ struct MovingTests {
         }
     }
 
-    @Test("a config file without lan greets nobody, and hears nobody")
+    @Test("a config file without lan announces nothing, and hears nobody")
     func off() async throws {
         try await LocalNetwork.with("a") { hosts in
             try Skip.unlessInstalled("ss")

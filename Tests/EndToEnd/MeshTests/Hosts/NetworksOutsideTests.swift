@@ -5,8 +5,8 @@ import Testing
 
 @Suite("Networks outside", .scheduled(.medium))
 struct NetworksOutsideTests {
-    /// Greets by TCP and UDP, on port 7000 of each address.
-    private static let greets = """
+    /// Answers by TCP and UDP, on port 7000 of each address.
+    private static let sendsHello = """
         import socket, sys, threading
         def udp(server):
             while True:
@@ -52,7 +52,7 @@ struct NetworksOutsideTests {
         for (host, addresses) in [
             (a, Array(NetworksOutsideTests.addresses.dropLast())), (b, ["10.77.0.2"]),
         ] {
-            let words = try host.mesh.python("greets", NetworksOutsideTests.greets) + addresses
+            let words = try host.mesh.python("greets", NetworksOutsideTests.sendsHello) + addresses
             try await host.start(words, as: "greets").says("up")
         }
     }
@@ -62,7 +62,8 @@ struct NetworksOutsideTests {
         arguments: Datapath.allCases)
     func reach(_ datapath: Datapath) async throws {
         try await Row.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await serve(a, b)
             // Beside the network's name lies what `ip netns exec` puts in the place of /etc/hosts.
             let names = "/etc/netns/\(b.network)"
@@ -107,7 +108,8 @@ struct NetworksOutsideTests {
     @Test("a reload to a narrower line keeps the flow that it allows, and the next one cuts it")
     func reload() async throws {
         try await Row.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await serve(a, b)
             func write(_ egress: String) throws -> String {
                 try b.mesh.write("mesh: 1\nworkload: client\negress: \(egress)\n", to: "client.yaml")

@@ -1,5 +1,5 @@
 // The first commands of the manual, as an ordinary user types them who has just logged in: with the session's own runtime
-// folder, and nothing of mesh before.
+// directory, and nothing of mesh before.
 
 import Foundation
 import Glibc
@@ -9,12 +9,13 @@ import Testing
 struct Login {
     private let host: Host
     private let person: Person
-    private var session: String { host.mesh.folder + "/s" }
+    private var session: String { host.mesh.directory + "/s" }
 
-    static func home(on host: Host) -> String { host.mesh.folder + "/u" }
+    static func home(on host: Host) -> String { host.mesh.directory + "/u" }
 
     init(_ host: Host, _ person: Person) throws {
-        (self.host, self.person) = (host, person)
+        self.host = host
+        self.person = person
         for (path, mode) in [(Login.home(on: host), mode_t(0o755)), (session, 0o700)] {
             guard mkdir(path, mode) == 0, chown(path, person.uid, person.gid) == 0 else {
                 throw HarnessError("\(path) can't be made: errno \(errno)")
@@ -22,12 +23,12 @@ struct Login {
         }
     }
 
-    /// Runs a line of the shell in the home folder, to its end.
+    /// Runs a line of the shell in the home directory, to its end.
     func type(_ line: String) async throws -> Outcome {
         let variables = [
             "HOME=\(Login.home(on: host))", "USER=\(person.name)", "LOGNAME=\(person.name)",
             "XDG_RUNTIME_DIR=\(session)", "PATH=\(host.mesh.bin):\(Installed.searchPath)", "LANG=C.UTF-8",
-            "MESH_TEST_MARK=\(host.mesh.folder)",
+            "MESH_TEST_MARK=\(host.mesh.directory)",
         ]
         let words =
             ["setpriv", "--reuid", person.name, "--regid", "\(person.gid)", "--init-groups", "env", "-i"]

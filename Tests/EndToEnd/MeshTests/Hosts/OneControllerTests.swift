@@ -17,7 +17,7 @@ struct OneControllerTests {
     }
 
     @Test(
-        "rollback, label, cordon and drain work on one host, and its orders outlive their folder and a reboot"
+        "rollback, label, cordon and drain work on one host, and its orders outlive their directory and a reboot"
     )
     func alone() async throws {
         try await LocalNetwork.with("a") { hosts in
@@ -63,7 +63,8 @@ struct OneControllerTests {
     @Test("work that was applied first goes on when hosts are invited later, and moves when its host dies")
     func invitesLater() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             let page = try a.config("page", Self.serves, "publish: [\"8090:8080\"]")
             try await a.type("apply", page, try a.config("pair", Self.sleeps, "instances: 2"))
             try await b.type("apply", try b.config("pair", Self.sleeps), try b.config("own", Self.sleeps))
@@ -115,7 +116,8 @@ struct OneControllerTests {
     )
     func setbacks() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
             func file(_ host: Host, _ script: String) throws -> String {
                 try host.config("web", "command: [sh, -c, \"\(script)\"]", "hosts: [b]")
@@ -150,7 +152,8 @@ struct OneControllerTests {
     @Test("a host that is shut down ends its work once another one runs it, and takes work again afterwards")
     func shutdown() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             // As systemd has it while the host goes down.
             try a.mesh.write("#!/bin/sh\necho stopping\n", to: a.mesh.bin + "/systemctl", mode: 0o755)
             let runs = try NetworkShare.directory() + "/runs"

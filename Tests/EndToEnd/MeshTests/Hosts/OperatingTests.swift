@@ -37,7 +37,9 @@ struct OperatingTests {
     @Test("once the first host is lost, another one deploys, restarts, locks, drains and removes it")
     func firstHostLost() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try await join(hosts)
             #expect(try await a.mesh("apply", try file(a, "w1", "hosts: [c]")).isSuccess)
             let first = try await hostNames(b).first { !["b", "c"].contains($0) }
@@ -75,7 +77,9 @@ struct OperatingTests {
     @Test("a removed host's keys do nothing on any host, and what it had applied runs on")
     func removedHost() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try await join(hosts)
             try await eventually("b to know what c has") {
                 let known = try await b.mesh("ps", "--wide", "--json").output
@@ -90,7 +94,8 @@ struct OperatingTests {
 
             // Copies of its keys, in the place of c's own.
             for name in ["placement.key", "placement.cert", "policy.key", "policy.cert"] {
-                let (from, to) = ("\(b.mesh.state)/policy/\(name)", "\(c.mesh.state)/policy/\(name)")
+                let from = "\(b.mesh.state)/policy/\(name)"
+                let to = "\(c.mesh.state)/policy/\(name)"
                 try FileManager.default.removeItem(atPath: to)
                 try FileManager.default.copyItem(atPath: from, toPath: to)
             }
@@ -113,7 +118,8 @@ struct OperatingTests {
     @Test("two hosts that are cut from each other lock and revoke, and nothing of it is lost or refused")
     func apart() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await join(hosts)
             let unknown = "--even-if-unknown"
             try await a.cutOff()
@@ -136,7 +142,8 @@ struct OperatingTests {
     @Test("placed work and locks outlive a rotation of the root and a new start of all hosts")
     func rotation() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await join(hosts)
             #expect(try await a.mesh("apply", try file(a, "w1", "hosts: [b]")).isSuccess)
             #expect(try await b.mesh("lock", "w9", "--ttl", "1h").isSuccess)
@@ -146,10 +153,11 @@ struct OperatingTests {
                 ).outcome()
                 #expect(outcome.isSuccess, "\(words): \(outcome)")
             }
-            let (root, folder) = (a.mesh.state + "/trust", a.mesh.folder)
+            let root = a.mesh.state + "/trust"
+            let directory = a.mesh.directory
             func carryBundle(_ name: String) async throws {
-                try FileManager.default.copyItem(atPath: root + "/bundle", toPath: "\(folder)/\(name)")
-                try await succeed(b, "trust", "install", b.receive("\(folder)/\(name)"))
+                try FileManager.default.copyItem(atPath: root + "/bundle", toPath: "\(directory)/\(name)")
+                try await succeed(b, "trust", "install", b.receive("\(directory)/\(name)"))
             }
             try await succeed(a, "trust", "rotate", "add")
             try await carryBundle("bundle-2")
@@ -157,8 +165,8 @@ struct OperatingTests {
             try await succeed(b, "trust", "request", "--host", "b", "--out", b.mesh.work + "/request")
             try await succeed(
                 a, "trust", "sign", a.receive(b.mesh.work + "/request"), "--root", root, "--out",
-                folder + "/grant")
-            try await succeed(b, "trust", "install", b.receive(folder + "/grant"))
+                directory + "/grant")
+            try await succeed(b, "trust", "install", b.receive(directory + "/grant"))
             try await succeed(a, "trust", "rotate", "remove")
             try await carryBundle("bundle-3")
             #expect(try await placed(a)["default/w1"] == "b")

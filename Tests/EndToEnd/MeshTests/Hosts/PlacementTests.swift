@@ -14,7 +14,7 @@ struct PlacementTests {
         }
     }
 
-    /// A page that says on which host it is served, since each has a folder of its own.
+    /// A page that says on which host it is served, since each has a directory of its own.
     private func page(_ host: Host, _ lines: String...) throws -> String {
         try host.write(
             """

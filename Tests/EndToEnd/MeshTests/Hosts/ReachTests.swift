@@ -36,7 +36,10 @@ struct ReachTests {
     )
     func paths() async throws {
         try await Internet.with("changesPorts", "keepsPorts", "firewall", "isPublic") { net in
-            let (callee, behind, closed, open) = (net.hosts[1], net.hosts[2], net.hosts[3], net.hosts[4])
+            let callee = net.hosts[1]
+            let behind = net.hosts[2]
+            let closed = net.hosts[3]
+            let open = net.hosts[4]
             try await web(callee)
             let back = try await path(from: open, to: "from changesPorts")
             #expect(back.contains("called back from 203.0.113."), "\(back)")
@@ -58,7 +61,9 @@ struct ReachTests {
     )
     func relays() async throws {
         try await Internet.with("keepsPorts", "firewall", "isPublic") { net in
-            let (callee, caller, other) = (net.hosts[1], net.hosts[2], net.hosts[3])
+            let callee = net.hosts[1]
+            let caller = net.hosts[2]
+            let other = net.hosts[3]
             try await web(callee)
             let first = try await path(from: caller, to: "from keepsPorts")
             #expect(first.contains("relayed by"), "\(first)")
@@ -87,7 +92,7 @@ struct ReachTests {
             #expect(try await holds.outcome().output == "open\nresets: 100\nfrom keepsPorts\n\n")
 
             let left = relay.name == "root" ? other : net.hosts[0]
-            let file = left.mesh.folder + "/config/node.yaml"
+            let file = left.mesh.directory + "/config/node.yaml"
             let lines = try String(contentsOfFile: file, encoding: .utf8)
             try left.mesh.write(lines + "relay: off\n", to: file)
             try await left.succeed(["mesh", "node", "reload"])
@@ -100,7 +105,8 @@ struct ReachTests {
     @Test("a router that was replaced, and knows of no connection, keeps nobody from calling again")
     func router() async throws {
         try await Internet.with("changesPorts", "isPublic") { net in
-            let (callee, caller) = (net.hosts[1], net.hosts[2])
+            let callee = net.hosts[1]
+            let caller = net.hosts[2]
             try await web(callee)
             #expect(try await path(from: caller, to: "from changesPorts").contains("called back"))
             try await net.replaceRouter(of: callee)

@@ -7,7 +7,7 @@ import Testing
 struct SealedOrderTests {
     private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
 
-    /// Prints `SECRET PLACE` for each find in a folder, and in the processes whose executables lie there.
+    /// Prints `SECRET PLACE` for each find in a directory, and in the processes whose executables lie there.
     private static let searcher = """
         import os, sys
         folder, secrets = sys.argv[1], sys.argv[2:]
@@ -45,7 +45,7 @@ struct SealedOrderTests {
 
     /// - Parameter helper: runs the search, so that its output doesn't lie on the host that is searched.
     private func finds(of secrets: [String], on host: Host, by helper: Host) async throws -> Set<String> {
-        let words = try helper.mesh.python("search", Self.searcher) + [host.mesh.folder] + secrets
+        let words = try helper.mesh.python("search", Self.searcher) + [host.mesh.directory] + secrets
         let outcome = try await helper.mesh.start(words, as: "search").outcome()
         try #require(outcome.isSuccess, "\(outcome)")
         return Set(outcome.output.split(separator: "\n").map(String.init))
@@ -72,7 +72,10 @@ struct SealedOrderTests {
     )
     func guest() async throws {
         try await LocalNetwork.with("a", "b", "c", "g") { hosts in
-            let (a, b, c, g) = (hosts[0], hosts[1], hosts[2], hosts[3])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
+            let g = hosts[3]
             let secrets = ["first-hush", "second-hush", "third-hush", "last-words"]
             let db = try file("db", secrets[0], on: a)
             try await a.does(["apply", db])
@@ -130,9 +133,12 @@ struct SealedOrderTests {
         .enabled(if: FileManager.default.fileExists(atPath: archive), "no release is there"))
     func released() async throws {
         try await LocalNetwork.with("a", "b", "g", "o") { hosts in
-            let (a, b, g, o) = (hosts[0], hosts[1], hosts[2], hosts[3])
+            let a = hosts[0]
+            let b = hosts[1]
+            let g = hosts[2]
+            let o = hosts[3]
             func joinAsReleased(_ host: Host, _ names: String) async throws {
-                let old = host.mesh.folder + "/old-bin"
+                let old = host.mesh.directory + "/old-bin"
                 try await a.mesh.unpack(Self.archive, into: old)
                 try await host.type(
                     "join", "--host", host.name, try await a.invite("--may-run", names), in: old)
@@ -159,7 +165,7 @@ struct SealedOrderTests {
             try await eventually("late to run on b") { seen("late") == ["second-hush"] }
             #expect(try await check().contains("b runs an earlier release"))
 
-            let installed = b.mesh.folder + "/old-bin"
+            let installed = b.mesh.directory + "/old-bin"
             try await a.succeed([
                 "sh", "-c", "cp --remove-destination \"$1\"/mesh* \"$2\"", "sh", b.mesh.bin, installed,
             ])

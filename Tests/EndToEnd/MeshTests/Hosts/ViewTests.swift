@@ -8,7 +8,9 @@ import Testing
 struct ViewTests {
     /// `web` serves on b and counts, `client` calls it from c, and a has neither.
     private func shop(_ hosts: [Host]) async throws {
-        let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+        let a = hosts[0]
+        let b = hosts[1]
+        let c = hosts[2]
         let code = try await a.type("apply", try a.sleeper("idle"), "--invite", "2").code
         for host in [b, c] { try await host.type("join", "--host", host.name, code) }
         let count = "i=0; while :; do i=$((i+1)); echo $0 line $i; sleep 0.2; done"
@@ -143,7 +145,8 @@ struct ViewTests {
     @Test("a host sees the names that its operator's key covers, and without one nothing of other hosts")
     func rights() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "guest/*"))
             let says = "command: [sh, -c, 'echo said by $0; exec sleep infinity', "
             try await a.type("apply", try a.config("vault", says + "vault]"))
@@ -155,7 +158,8 @@ struct ViewTests {
             #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator's key"), "\(keyless)")
             #expect(try await b.mesh("exec", "vault", "true").ending == .exited(125))
 
-            let (request, grant) = (b.mesh.work + "/request", a.mesh.work + "/grant")
+            let request = b.mesh.work + "/request"
+            let grant = a.mesh.work + "/grant"
             try await b.type("trust", "operator-key", "--out", request)
             try await a.type(
                 "trust", "sign", a.receive(request), "--root", a.mesh.state + "/trust", "--operator",
@@ -177,7 +181,8 @@ struct ViewTests {
     func clocks() async throws {
         try Skip.unlessInstalled("faketime")
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.type("join", "--host", "b", try await a.invite())
             #expect(try await !a.type("hosts").contains("clock"))
             await b.stopHard()

@@ -26,7 +26,9 @@ struct ZoneTests {
     @Test("calls go to the instance of the own zone, and to another one once that has ended")
     func files() async throws {
         try await Row.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
             try a.meet("listen: [\"10.77.0.1:7400\"]\nzone: west\n")
             try b.meet("listen: [\"10.77.1.1:7400\"]\nseeds: [\"10.77.0.1:7400\"]\nzone: East\n")
             try c.meet("seeds: [\"10.77.1.1:7400\"]\nzone: east\n")
@@ -68,13 +70,13 @@ struct ZoneTests {
             #expect(applied.isSuccess, "\(applied)")
             _ = try await serve(hosts[1])
             _ = try hosts[0].launch("client", ["--call", "web"], ["sleep", "600"])
-            func nearness() async throws -> String? {
+            func locality() async throws -> String? {
                 let pinged = try await hosts[0].mesh("ping", "web", "--json")
                 guard pinged.isSuccess else { return nil }
                 return try JSON(parsing: pinged.output)["pings"].list.first?["instances"].list.first?["near"]
                     .text
             }
-            try await eventually("an instance elsewhere") { try await nearness() == "elsewhere" }
+            try await eventually("an instance elsewhere") { try await locality() == "elsewhere" }
             let names = try JSON(parsing: try await hosts[0].mesh("ps", "--wide", "--json").output)["hosts"]
                 .list.compactMap { $0["host"].text }
             #expect(names.count == 2)
@@ -82,7 +84,7 @@ struct ZoneTests {
                 let labelled = try await hosts[0].mesh("label", name, "topology.kubernetes.io/zone=eu-1")
                 #expect(labelled.isSuccess, "\(labelled)")
             }
-            try await eventually("one zone") { try await nearness() == "zone" }
+            try await eventually("one zone") { try await locality() == "zone" }
             let wrong = try await hosts[0].mesh("label", names[0], "zone=not a zone")
             #expect(wrong.ending == .exited(1) && wrong.error.contains("can't be a zone"), "\(wrong)")
         }

@@ -1,4 +1,4 @@
-// `build:` by buildah, from a folder and from lines in the compose file.
+// `build:` by buildah, from a directory and from lines in the compose file.
 
 import Foundation
 import Testing
@@ -6,15 +6,15 @@ import Testing
 @Suite("Images that a compose file builds", .scheduled(.medium))
 struct BuildTests {
     @Test(
-        "a service runs what was built, and a change that is built anew", arguments: [Setting(.veth, .root)])
+        "a service runs what was built, and a change that is built again", arguments: [Setting(.veth, .root)])
     func build(_ setting: Setting) async throws {
         try Skip.unlessInstalled("buildah", "busybox", "skopeo", "umoci")
         try await Mesh.with(setting) { mesh in
-            let folder = mesh.makeFolder("shop")
+            let directory = mesh.makeDirectory("shop")
             try FileManager.default.createDirectory(
-                atPath: folder + "/app", withIntermediateDirectories: true)
+                atPath: directory + "/app", withIntermediateDirectories: true)
             try FileManager.default.copyItem(
-                atPath: try #require(Installed.path(of: "busybox")), toPath: folder + "/app/busybox")
+                atPath: try #require(Installed.path(of: "busybox")), toPath: directory + "/app/busybox")
             let lines = """
                 FROM scratch AS base
                 ARG WORD=none
@@ -26,7 +26,7 @@ struct BuildTests {
                 FROM scratch AS other
 
                 """
-            try lines.write(toFile: folder + "/app/Dockerfile", atomically: true, encoding: .utf8)
+            try lines.write(toFile: directory + "/app/Dockerfile", atomically: true, encoding: .utf8)
             let environment = try storage(mesh)
             func apply(_ word: String, _ options: [String] = []) async throws -> String {
                 try mesh.write(
@@ -43,7 +43,7 @@ struct BuildTests {
                             CMD ["busybox", "echo", "from lines"]
                     """, to: "shop/compose.yaml")
                 let applied = try await mesh.start(
-                    ["mesh", "apply", folder] + options, as: "apply",
+                    ["mesh", "apply", directory] + options, as: "apply",
                     environment: environment
                 ).outcome(
                     within: .seconds(120))
@@ -73,7 +73,9 @@ struct BuildTests {
         ]
     }
 
-    @Test("a project is built as by docker: from another folder, on real base images", arguments: Setting.one)
+    @Test(
+        "a project is built as by docker: from another directory, on real base images", arguments: Setting.one
+    )
     func likeDocker(_ setting: Setting) async throws {
         try Skip.unlessInstalled("buildah")
         try await Mesh.with(setting) { mesh in
@@ -84,10 +86,10 @@ struct BuildTests {
             try await Registry(mesh: mesh).push(layout, "\(registry)/library/nginx:1")
             try #require(try await mesh.host("mesh", "image", "import", layout, "imported").isSuccess)
             let mirror = "[[registry]]\nprefix = \"docker.io\"\nlocation = \"\(registry)\"\ninsecure = true\n"
-            let folder = (mesh.environment["HOME"] ?? "") + "/.config/containers/registries.conf.d"
-            try #require(try await mesh.host("mkdir", "-p", folder).isSuccess)
+            let directory = (mesh.environment["HOME"] ?? "") + "/.config/containers/registries.conf.d"
+            try #require(try await mesh.host("mkdir", "-p", directory).isSuccess)
             for (name, text) in [
-                folder + "/mirror.conf": mirror, "Dockerfile": "wrong\n", "shop/shared/word": "one\n",
+                directory + "/mirror.conf": mirror, "Dockerfile": "wrong\n", "shop/shared/word": "one\n",
                 "shop/Dockerfile":
                     "FROM nginx:1\nHEALTHCHECK --interval=1s CMD cat /data/file\nCMD sleep 1000\n",
                 "shop/web/Dockerfile": """

@@ -30,7 +30,7 @@ struct DeviceTests {
                 args: [nvidia-cdi-hook, update-ldcache, --folder, /opt/gpu]
 
             """
-        let config = mesh.folder + "/config"
+        let config = mesh.directory + "/config"
         mkdir(config, 0o700)
         chown(config, mesh.person.uid, mesh.person.gid)
         try mesh.write(file, to: config + "/cdi/gpu.yaml")
@@ -82,10 +82,10 @@ struct DeviceTests {
             let become = [
                 "setpriv", "--reuid", "\(mesh.person.uid)", "--regid", "\(mesh.person.gid)", "--groups", "20",
             ]
-            let log = mesh.folder + "/log/member"
+            let log = mesh.directory + "/log/member"
             let process = try ChildProcess(
                 become + launch + ["--", "sh", "-c", "echo >/dev/stick"], environment: mesh.environment,
-                folder: mesh.work, streams: .init(output: log + ".out", error: log + ".err"))
+                directory: mesh.work, streams: .init(output: log + ".out", error: log + ".err"))
             let outcome = try await Running(mesh: mesh, name: "member", process: process, log: log).outcome()
             #expect(outcome.isSuccess, "\(outcome)")
         }
@@ -94,7 +94,8 @@ struct DeviceTests {
     @Test("work goes to the one host that has its device")
     func placed() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try DeviceTests.describe(in: b.mesh)
             let invitation = try await a.does(["apply", "--invite", "1", try a.sleeper("first")])
             try await b.does(["join", invitation.code])

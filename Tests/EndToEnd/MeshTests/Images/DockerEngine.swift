@@ -6,7 +6,7 @@ import Testing
 
 struct DockerEngine {
     let mesh: Mesh
-    private let folder: String
+    private let directory: String
 
     /// Debian's Compose 1, unless MESH_TEST_COMPOSE names a newer one.
     static let compose = ProcessInfo.processInfo.environment["MESH_TEST_COMPOSE"] ?? "docker-compose"
@@ -15,11 +15,12 @@ struct DockerEngine {
         async throws
     {
         try Skip.unlessInstalled("docker-compose")
-        let engine = DockerEngine(mesh: mesh, folder: mesh.makeFolder("engine"))
+        let engine = DockerEngine(mesh: mesh, directory: mesh.makeDirectory("engine"))
         let script = URL(filePath: #filePath).appending(path: "../../../Docker/engine").standardized.path
-        let log = mesh.folder + "/log/engine"
+        let log = mesh.directory + "/log/engine"
         let process = try ChildProcess(
-            [script, engine.folder, disk], environment: ProcessInfo.processInfo.environment, folder: "/",
+            [script, engine.directory, disk], environment: ProcessInfo.processInfo.environment,
+            directory: "/",
             streams: ChildProcess.Streams(output: log + ".out", error: log + ".err"))
         var failure: (any Error)?
         do {
@@ -29,7 +30,7 @@ struct DockerEngine {
                     if end == .exited(77) { try Skip.now(said) }
                     throw HarnessError("dockerd has ended: \(said.suffix(1_000))")
                 }
-                guard access(engine.folder + "/docker.sock", F_OK) == 0 else { return false }
+                guard access(engine.directory + "/docker.sock", F_OK) == 0 else { return false }
                 return try await engine.run(["docker", "version"]).isSuccess
             }
             try await body(engine)
@@ -39,13 +40,13 @@ struct DockerEngine {
         if let failure { throw failure }
     }
 
-    /// With this engine as docker's, in the project's folder `shop`.
+    /// With this engine as docker's, in the project's directory `shop`.
     func run(_ words: [String], socket: String = "docker.sock") async throws -> Outcome {
         try await mesh.start(
-            ["env", "--chdir", mesh.makeFolder("shop")] + words, as: "docker",
+            ["env", "--chdir", mesh.makeDirectory("shop")] + words, as: "docker",
             environment: [
-                "DOCKER_HOST": "unix://\(folder)/\(socket)",
-                "PATH": "\(folder):\(mesh.environment["PATH"] ?? "")",
+                "DOCKER_HOST": "unix://\(directory)/\(socket)",
+                "PATH": "\(directory):\(mesh.environment["PATH"] ?? "")",
             ]
         ).outcome(within: .seconds(180))
     }

@@ -210,7 +210,8 @@ struct EjectTests {
     @Test("a volume and an image come from the host that has them")
     func otherHost() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await DockerEngine.with(a.mesh) { docker in
                 let file = """
                     services:

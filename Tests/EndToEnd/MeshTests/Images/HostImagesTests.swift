@@ -30,7 +30,7 @@ struct HostImagesTests {
     }
 
     @Test(
-        "one that was imported on a host runs on another one, as does the next of its name; no stranger gets it"
+        "one that was imported on a host runs on another one, as does the next of its name; no outsider gets it"
     )
     func share() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
@@ -46,7 +46,8 @@ struct HostImagesTests {
                 for host in listed where host["own"].isTrue == isOwn { return host["host"].text }
                 return nil
             }
-            let (own, inviting) = (try #require(name(isOwn: true)), try #require(name(isOwn: false)))
+            let own = try #require(name(isOwn: true))
+            let inviting = try #require(name(isOwn: false))
             try await apply(hosts[0], on: own)
             try await eventually("the first image") {
                 try await hosts[1].mesh("logs", "said").output == "from the image\n"

@@ -41,13 +41,14 @@ struct ImageMaker {
     /// - Parameters:
     ///   - more: what a shell does in the tree besides.
     ///   - config: options of `umoci config`, without their dashes: `config.cmd=sleep`.
-    /// - Returns: its folder.
+    /// - Returns: its directory.
     @discardableResult
     func make(
         _ name: String, _ programs: [String] = usual, more: String = "", config: [String] = []
     ) async throws -> String {
         try Skip.unlessInstalled("skopeo", "umoci")
-        let (tree, layout) = ("\(mesh.work)/\(name).tree", "\(mesh.work)/\(name).oci")
+        let tree = "\(mesh.work)/\(name).tree"
+        let layout = "\(mesh.work)/\(name).oci"
         let options = config.map { "--\($0)" }
         let pack = """
             cd "$root" && { \(more.isEmpty ? "true" : more)

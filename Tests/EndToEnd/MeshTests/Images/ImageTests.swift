@@ -96,7 +96,7 @@ struct ImageTests {
             let maker = ImageMaker(mesh: mesh)
             try await maker.add(
                 "small", config: ["config.entrypoint=false", "config.user=root", "config.env=A=1"])
-            _ = mesh.makeFolder("www")
+            _ = mesh.makeDirectory("www")
             try mesh.write("a page\n", to: "www/page")
             let file = try mesh.write(
                 """
@@ -155,7 +155,7 @@ struct ImageTests {
                 more: "mkdir -p var/lib/nginx var/log/nginx etc/nginx; cat >etc/nginx/nginx.conf <<'END'\n"
                     + "\(configuration)\nEND",
                 config: ["config.cmd=nginx", "config.cmd=-c", "config.cmd=/etc/nginx/nginx.conf"])
-            // nginx opens /dev/stdout anew, which has to be a pipe of its own user's, as a shell makes it.
+            // nginx opens /dev/stdout again, which has to be a pipe of its own user's, as a shell makes it.
             let launch =
                 "mesh-launch --datapath \(mesh.datapath.rawValue) --name web --image web --accept client"
             let web = try mesh.start(["bash", "-c", "exec \(launch) > >(cat)"], as: "web")
@@ -166,21 +166,21 @@ struct ImageTests {
             let inside = try await mesh.run(
                 "client", calls: ["web"], options: ["--image", "web"], command: fetch)
             #expect(inside.output == "image says hello\n", "\(inside)")
-            let stranger = try await mesh.run(
+            let outsider = try await mesh.run(
                 "stranger", calls: ["web"], options: ["--image", "web"],
                 command: ["curl", "-sS", "http://web/"])
-            #expect(!stranger.isSuccess && stranger.output.isEmpty, "\(stranger)")
+            #expect(!outsider.isSuccess && outsider.output.isEmpty, "\(outsider)")
             #expect(web.output.contains("GET / HTTP"), "\(web.output)")
         }
     }
 
     @Test(
-        "a volume of the whole host shows neither mesh's own folders nor what a mask hides",
+        "a volume of the whole host shows neither mesh's own directories nor what a mask hides",
         arguments: Setting.onVeth)
     func masks(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("small")
-            let sockets = mesh.makeFolder("mux")
+            let sockets = mesh.makeDirectory("mux")
             let multiplexer = "\(sockets)/tmux-\(mesh.person.uid)"
             try mesh.write("secret", to: multiplexer + "/default")
             let look = """
@@ -192,8 +192,9 @@ struct ImageTests {
             let seen = try await mesh.run(
                 options: ["--image", "small", "--volume", "/:/host"], environment: ["TMUX_TMPDIR": sockets],
                 command: ["sh", "-c", look])
-            let folders = [mesh.runtime, mesh.state, multiplexer].map { ".\($0):\n" }.joined(separator: "\n")
-            #expect(seen.output == folders + "what isn't hidden\nend\n", "\(seen)")
+            let directories = [mesh.runtime, mesh.state, multiplexer].map { ".\($0):\n" }.joined(
+                separator: "\n")
+            #expect(seen.output == directories + "what isn't hidden\nend\n", "\(seen)")
             for hidden in [mesh.state, multiplexer] {
                 let refused = try await mesh.run(
                     options: ["--image", "small", "--volume", "\(hidden):/x"],
@@ -238,7 +239,7 @@ struct ImageTests {
             let none = try await mesh.host("mesh-launch", "--image", "small")
             #expect(
                 none.ending == .exited(125) && none.error.contains("has no command of its own"), "\(none)")
-            // A folder that isn't there is made, as docker does.
+            // A directory that isn't there is made, as docker does.
             let made = try await mesh.run(
                 options: ["--image", "small", "--volume", "./new/deep:/x"], command: ["touch", "/x/file"])
             #expect(made.isSuccess && made.error.contains("is a new directory now"), "\(made)")
@@ -248,10 +249,11 @@ struct ImageTests {
     }
 
     @Test(
-        "variables and a folder are the config file's for a program of the host, too", arguments: Setting.one)
+        "variables and a directory are the config file's for a program of the host, too",
+        arguments: Setting.one)
     func host(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            _ = mesh.makeFolder("there")
+            _ = mesh.makeDirectory("there")
             try mesh.write(
                 "#!/bin/sh\ntrap 'echo $A; exit 4' INT\npwd; echo $PWD\nwhile :; do sleep 0.1; done\n",
                 to: "there/tool", mode: 0o755)
@@ -259,8 +261,8 @@ struct ImageTests {
                 "mesh: 1\nworkload: w\nfolder: there\nenvironment: [A=b]\nstop-signal: INT\ncommand: [./tool]\n",
                 to: "w.yaml")
             let running = try mesh.start(["mesh-launch", "--config", file], as: "w")
-            let folder = mesh.work + "/there"
-            try await running.says("\(folder)\n\(folder)\n")
+            let directory = mesh.work + "/there"
+            try await running.says("\(directory)\n\(directory)\n")
             let ended = try await running.end()
             #expect(ended.ending == .exited(4) && ended.output.hasSuffix("\nb\n"), "\(ended)")
             let none = try await mesh.run(options: ["--workdir", "/none"], command: ["pwd"])

@@ -28,7 +28,8 @@ struct ImageUpdateTests {
     @Test("a compose file's service follows its tag on a lone host, and serves on beside an image that fails")
     func alone() async throws {
         try await LocalNetwork.with("a") { hosts in
-            let (a, registry) = (hosts[0], registry(on: hosts[0]))
+            let a = hosts[0]
+            let registry = registry(on: hosts[0])
             let (server, address) = try await registry.start()
             let name = "\(address)/web:1"
             try await registry.push(try await image("one", a), name)
@@ -88,7 +89,9 @@ struct ImageUpdateTests {
     @Test("in a domain one host asks the registry, and the others get the image from there")
     func domain() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b, registry) = (hosts[0], hosts[1], registry(on: hosts[0]))
+            let a = hosts[0]
+            let b = hosts[1]
+            let registry = registry(on: hosts[0])
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
             let name = "\(try await registry.start().name)/web:1"
             try await registry.push(try await image("one", a), name)

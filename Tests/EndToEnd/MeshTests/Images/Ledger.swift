@@ -28,8 +28,8 @@ enum Ledger {
     }
 
     /// The numbers that the program has acknowledged.
-    static func acknowledged(in folder: String) -> [Int] {
-        let text = (try? String(contentsOfFile: folder + "/acknowledged", encoding: .utf8)) ?? ""
+    static func acknowledged(in directory: String) -> [Int] {
+        let text = (try? String(contentsOfFile: directory + "/acknowledged", encoding: .utf8)) ?? ""
         return text.split(separator: "\n").compactMap { Int($0) }
     }
 

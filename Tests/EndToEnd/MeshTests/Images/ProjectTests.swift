@@ -115,8 +115,8 @@ struct ProjectTests {
             let restarted = try await mesh.host("mesh", "restart", "s/w.2")
             let after = try await launchers(mesh)
             #expect(restarted.isSuccess && before[0] == after[0] && before[1] != after[1], "\(restarted)")
-            for verb in ["status", "why", "flows"] {
-                #expect(try await mesh.host("mesh", verb, "s/w.2").isSuccess)
+            for subcommand in ["status", "why", "flows"] {
+                #expect(try await mesh.host("mesh", subcommand, "s/w.2").isSuccess)
             }
             #expect(try await mesh.host("mesh", "exec", "s/w.3", "hostname").error.contains("s/w.1, s/w.2"))
             #expect(try await mesh.host("mesh", "rm", "s/w.2").error.contains("nothing was changed"))
@@ -127,7 +127,8 @@ struct ProjectTests {
     @Test("projects share a network across hosts, and hostnames differ there, too")
     func hosts() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
             try await addImage(a.mesh)
             let network = "networks: {proxy: {external: true}}\n"

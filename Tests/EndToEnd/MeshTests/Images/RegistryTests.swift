@@ -119,10 +119,10 @@ struct RegistryTests {
             let launched = try await mesh.host("mesh-launch", "--image", "\(registry)/small:1", "--", "id")
             #expect(
                 launched.ending == .exited(125) && launched.error.contains("can't be pulled"), "\(launched)")
-            for folder in ["coming", "names", "trees"] {
+            for directory in ["coming", "names", "trees"] {
                 let left = try FileManager.default.contentsOfDirectory(
-                    atPath: "\(mesh.state)/images/\(folder)")
-                #expect(left.isEmpty, "\(folder): \(left)")
+                    atPath: "\(mesh.state)/images/\(directory)")
+                #expect(left.isEmpty, "\(directory): \(left)")
             }
         }
     }

@@ -1,4 +1,4 @@
-// Volumes that are filled from a file, which may be a stranger's.
+// Volumes that are filled from a file, which may be an outsider's.
 
 import Foundation
 import Glibc
@@ -24,10 +24,10 @@ struct VolumeTests {
         \(listing)
         """
 
-    private func sorted(_ mesh: Mesh, _ folder: String) async throws -> String {
+    private func sorted(_ mesh: Mesh, _ directory: String) async throws -> String {
         try await mesh.host(
             "mesh-launch", "--inside-ids", "sh", "-c",
-            "cd \"$1\"; \(VolumeTests.listing)", "sh", folder
+            "cd \"$1\"; \(VolumeTests.listing)", "sh", directory
         ).output
     }
 
@@ -43,16 +43,16 @@ struct VolumeTests {
                 let restored = try await mesh.host(
                     "sh", "-c", "umask \(mask); exec mesh volume restore \(name) v-10:30.tar.gz")
                 #expect(restored.isSuccess, "\(mask): \(restored)")
-                let folder = mesh.state + "/volumes/" + name
-                #expect(try await sorted(mesh, folder) == packed.output, "\(mask)")
+                let directory = mesh.state + "/volumes/" + name
+                #expect(try await sorted(mesh, directory) == packed.output, "\(mask)")
                 for closed in [
-                    mesh.state, mesh.state + "/volumes", (folder as NSString).deletingLastPathComponent,
+                    mesh.state, mesh.state + "/volumes", (directory as NSString).deletingLastPathComponent,
                 ] {
                     var status = stat()
                     #expect(stat(closed, &status) == 0 && status.st_mode & 0o7777 == 0o700, "\(closed)")
                 }
                 let left = try FileManager.default.contentsOfDirectory(
-                    atPath: (folder as NSString).deletingLastPathComponent)
+                    atPath: (directory as NSString).deletingLastPathComponent)
                 #expect(left == ["db"])
             }
             // What this release packs is the same.
@@ -91,10 +91,10 @@ struct VolumeTests {
 
     @Test(
         "what is no backup changes nothing, neither the volume nor a file outside", arguments: Setting.onVeth)
-    func strangers(_ setting: Setting) async throws {
+    func outsiders(_ setting: Setting) async throws {
         try Skip.unlessInstalled("python3")
         try await Mesh.with(setting) { mesh in
-            let outside = mesh.makeFolder("outside")
+            let outside = mesh.makeDirectory("outside")
             try mesh.write("old\n", to: "outside/secret")
             #expect(try await mesh.host("python3", "-c", VolumeTests.strange, outside).isSuccess)
             let good =
@@ -128,7 +128,7 @@ struct VolumeTests {
             let made = try await mesh.run(
                 options: ["--image", "small", "--volume", "db:/db"], command: ["touch", "/db/file"])
             #expect(made.isSuccess, "\(made)")
-            let elsewhere = mesh.makeFolder("elsewhere")
+            let elsewhere = mesh.makeDirectory("elsewhere")
             try mesh.write("there\n", to: "elsewhere/file")
             for (name, target) in [("disk", elsewhere), ("keys", mesh.state)] {
                 #expect(symlink(target, volumes + "/" + name) == 0)
@@ -163,7 +163,7 @@ struct VolumeTests {
                 ids == "1\n" ? "1" : "")
             #expect(
                 try await mesh.host("mesh", "volume", "restore", "default/odd", "v-10:30.tar.gz").isSuccess)
-            let out = mesh.makeFolder("out")
+            let out = mesh.makeDirectory("out")
             let volumes = ["data:/data", "odd:/srv", "\(out):/out"].flatMap { ["--volume", $0] }
             let ledger = try mesh.start(
                 ["mesh-launch", "--name", "ledger", "--image", "ledger"] + volumes + ["--", "sh", "/ledger"],

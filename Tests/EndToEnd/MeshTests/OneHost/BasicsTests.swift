@@ -1,4 +1,4 @@
-// The main job, on every datapath and for every user: nginx, an allowed curl, a stranger's curl.
+// The main job, on every datapath and for every user: nginx, an allowed curl, an outsider's curl.
 
 import Foundation
 import Glibc
@@ -26,7 +26,7 @@ struct BasicsTests {
         }
     }
 
-    @Test("a stranger's curl is refused at once, and both sidecars record why", arguments: Setting.all)
+    @Test("an outsider's curl is refused at once, and both sidecars record why", arguments: Setting.all)
     func refused(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
@@ -107,11 +107,13 @@ struct BasicsTests {
     func killed(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let web = try await mesh.nginx("web", port: 8080, accepts: [])
-            let folder = try await web.instanceFolder()
+            let directory = try await web.instanceDirectory()
             web.process.signal(SIGKILL)
             #expect(try await web.outcome().ending == .killed(SIGKILL))
             // That processes, sockets and namespaces are gone too is checked when the mesh closes.
-            try await eventually("the end of \(folder)") { !FileManager.default.fileExists(atPath: folder) }
+            try await eventually("the end of \(directory)") {
+                !FileManager.default.fileExists(atPath: directory)
+            }
         }
     }
 }

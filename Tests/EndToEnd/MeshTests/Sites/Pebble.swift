@@ -17,9 +17,8 @@ struct Pebble {
     {
         self.host = host
         let own = try await host.certificate("pebble", for: "IP:\(address)")
-        (keys, root) = (
-            "authority: \"https://\(address):14000/dir\", trust: \(own)", host.mesh.work + "/root.pem"
-        )
+        keys = "authority: \"https://\(address):14000/dir\", trust: \(own)"
+        root = host.mesh.work + "/root.pem"
         let settings = """
             {"pebble": {"listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
              "certificate": "/srv/pebble.pem", "privateKey": "/srv/pebble.key", "certificateValidityPeriod": \(lifetime)}}

@@ -138,7 +138,8 @@ struct SiteTests {
     @Test("a lone host says why a name gets no certificate, obtains a wildcard by DNS, and renews by itself")
     func authority() async throws {
         try await network("a", "outside") { hosts in
-            let (a, outside) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let outside = hosts[1]
             let pebble = try await Pebble(on: outside, at: "10.79.0.2", leadingTo: "10.79.0.1", lifetime: 30)
             try await pebble.giveTrust(to: a)
             _ = try outside.start(outside.mesh.python("provider", SiteTests.server, "dns"), as: "provider")
@@ -177,7 +178,7 @@ struct SiteTests {
         }
     }
 
-    @Test("private names, own certificates and paths are served, and strangers are kept out")
+    @Test("private names, own certificates and paths are served, and outside clients are kept out")
     func access() async throws {
         try await network("a", "outside") { hosts in
             let (a, outside) = (hosts[0], hosts[1])

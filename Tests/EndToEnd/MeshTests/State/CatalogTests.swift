@@ -17,7 +17,8 @@ struct CatalogTests {
     func replicated(isStrong: Bool) async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
-            let (ann, root) = (Self.ann, Self.root)
+            let ann = Self.ann
+            let root = Self.root
             let first = try ReplicaShell(mesh, isStrong: isStrong)
             try await first.comes(Self.library, to: "counting")
             let second = try ReplicaShell(mesh, isStrong: isStrong)

@@ -51,7 +51,8 @@ struct ChannelTests {
     func hosts() async throws {
         try Skip.unlessInstalled("redis-cli")
         try await Row.with("a", "b") { hosts in
-            let (a, b) = (hosts[0], hosts[1])
+            let a = hosts[0]
+            let b = hosts[1]
             try a.meet("listen: [\"10.77.0.1:7400\"]\n")
             try b.meet("seeds: [\"10.77.0.1:7400\"]\n")
             let billing = try a.launch(
@@ -123,9 +124,9 @@ struct ChannelTests {
             try await mesh.apply("unmatched: deny\nrules: [{allow: {channels: [orders.secret]}}]\n")
             let before = count("secret")
             try await eventually("the other channel") { count("secret") > before + 5 }
-            let news = count("new")
+            let updates = count("new")
             try await eventually("more of it") { count("secret") > before + 15 }
-            #expect(count("new") == news)
+            #expect(count("new") == updates)
             try await shop.end()
             try await billing.end()
         }

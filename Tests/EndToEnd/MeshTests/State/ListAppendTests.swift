@@ -31,7 +31,9 @@ struct ListAppendTests {
                 "mesh-launch", "--name", "app", "--consistency", consistency, "--", "env", "-u", "LD_PRELOAD",
             ]
             let pipe = Pipe()
-            (self.host, clock, input) = (host, try FakeClock(host.mesh), pipe.fileHandleForWriting)
+            self.host = host
+            clock = try FakeClock(host.mesh)
+            input = pipe.fileHandleForWriting
             running = try host.mesh.start(
                 host.entry + clock.behind(launch + client), as: "client",
                 input: pipe.fileHandleForReading.fileDescriptor)
@@ -41,12 +43,12 @@ struct ListAppendTests {
         /// A member of its sidecar's answer.
         func fact(_ name: String, at path: String = "/status") async throws -> JSON {
             try await awaited("\(name) of \(host.name)") {
-                for folder in host.mesh.instanceFolders {
-                    let status = try AdminSocket.get("/status", of: folder)
+                for directory in host.mesh.instanceDirectories {
+                    let status = try AdminSocket.get("/status", of: directory)
                     guard status?["workload"].text == "default/app", status?["state_pid"].number != nil else {
                         continue
                     }
-                    return try AdminSocket.get(path, of: folder)?[name]
+                    return try AdminSocket.get(path, of: directory)?[name]
                 }
                 return nil
             }

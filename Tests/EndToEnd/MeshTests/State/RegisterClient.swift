@@ -103,7 +103,8 @@ final class RegisterClient {
         for event in events {
             let words = event.words
             if words[0] == "call" {
-                let (seen, value) = (try #require(UInt32(words[4])), try #require(UInt32(words[5])))
+                let seen = try #require(UInt32(words[4]))
+                let value = try #require(UInt32(words[5]))
                 let action: RegisterAction =
                     switch words[3] {
                     case "r": .read(0)

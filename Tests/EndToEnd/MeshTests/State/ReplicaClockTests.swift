@@ -86,7 +86,8 @@ struct ReplicaClockTests {
         arguments: Setting.otherPairs)
     func ahead(_ setting: Setting) async throws {
         try await with(setting) { mesh in
-            let (clock, wrongClock) = (try FakeClock(mesh), try FakeClock(mesh, named: "wrong"))
+            let clock = try FakeClock(mesh)
+            let wrongClock = try FakeClock(mesh, named: "wrong")
             let right = try ReplicaShell(mesh, clock: clock)
             let wrong = try ReplicaShell(mesh, clock: wrongClock)
             #expect(try await wrong.ask("incrby sum 1") == "1")

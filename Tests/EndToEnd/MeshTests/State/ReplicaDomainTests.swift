@@ -10,19 +10,21 @@ struct ReplicaDomainTests {
     }
 
     @Test("a replica of another trust domain reaches ours, is refused by name, and mixes with nobody")
-    func stranger() async throws {
-        try await Row.with("stranger", "one", "two", strangers: ["stranger"]) { hosts in
+    func outsider() async throws {
+        try await Row.with("stranger", "one", "two", outsiders: ["stranger"]) { hosts in
             try Skip.unlessInstalled("redis-cli")
-            let (stranger, one, two) = (hosts[0], hosts[1], hosts[2])
+            let outsider = hosts[0]
+            let one = hosts[1]
+            let two = hosts[2]
             try one.meet(
                 "listen: [\"10.77.0.2:7400\", \"10.77.1.1:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
-            try stranger.meet("listen: [\"10.77.0.1:7400\"]\nseeds: [\"10.77.0.2:7400\"]\n")
+            try outsider.meet("listen: [\"10.77.0.1:7400\"]\nseeds: [\"10.77.0.2:7400\"]\n")
             try two.meet("seeds: [\"10.77.1.1:7400\"]\n")
-            let theirs = try ReplicaShell(stranger)
+            let theirs = try ReplicaShell(outsider)
             let ours = try ReplicaShell(one)
             #expect(try await theirs.ask("sadd who theirs") == "1")
             #expect(try await ours.ask("sadd who ours") == "1")
-            for host in [stranger, one] {
+            for host in [outsider, one] {
                 try await eventually("a refusal in the log of \(host.name): \(nodeLog(host))") {
                     nodeLog(host).contains("is refused: it is of another trust domain")
                         && nodeLog(host).contains("closed by the other node before the handshake was done")
@@ -37,14 +39,14 @@ struct ReplicaDomainTests {
             #expect(try await theirs.ask("smembers who") == "theirs")
             #expect(try await theirs.fact("crdt_peers") == "0")
             #expect(try await ours.fact("crdt_peers") == "1")
-            #expect(try await stranger.node()?["neighbours"].number == 0)
+            #expect(try await outsider.node()?["neighbours"].number == 0)
         }
     }
 
     @Test(
         "the state that a workload has left in another trust domain is refused, and stays",
         arguments: Setting.pairs)
-    func folder(_ setting: Setting) async throws {
+    func directory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")
             let options = ["--consistency", "eventual"]
@@ -55,10 +57,10 @@ struct ReplicaDomainTests {
             #expect(try await run("set", "kept", "here").line == "OK")
             func change(_ script: String) async throws {
                 try await mesh.order("node", "stop")
-                let outcome = try await mesh.host("sh", "-ec", "cd \(mesh.folder); " + script)
+                let outcome = try await mesh.host("sh", "-ec", "cd \(mesh.directory); " + script)
                 try #require(outcome.isSuccess, "\(outcome)")
             }
-            // Whoever starts first in an empty folder makes a domain of its own.
+            // Whoever starts first in an empty directory makes a domain of its own.
             try await change("mv state first; mkdir -m 700 state; mv first/data state")
             let refused = try await run("get", "kept")
             #expect(refused.ending == .exited(125) && refused.output.isEmpty, "\(refused)")

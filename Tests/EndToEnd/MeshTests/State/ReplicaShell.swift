@@ -80,11 +80,11 @@ final class ReplicaShell {
     /// What its sidecar has logged in this life. Its launcher may be a child of `faketime`.
     func log() throws -> String {
         let ours = Set([Int(running.process.pid)] + Processes.descendants(of: Int(running.process.pid)))
-        for folder in running.mesh.instanceFolders {
-            guard let launcher = try AdminSocket.get("/status", of: folder)?["launcher_pid"].number,
+        for directory in running.mesh.instanceDirectories {
+            guard let launcher = try AdminSocket.get("/status", of: directory)?["launcher_pid"].number,
                 ours.contains(launcher)
             else { continue }
-            return (try? String(contentsOfFile: folder + "/sidecar.log", encoding: .utf8)) ?? ""
+            return (try? String(contentsOfFile: directory + "/sidecar.log", encoding: .utf8)) ?? ""
         }
         return ""
     }

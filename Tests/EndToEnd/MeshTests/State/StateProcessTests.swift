@@ -10,12 +10,12 @@ struct StateProcessTests {
         try await awaited("\(name) of \(running.name)") { try await running.status()[name].number }
     }
 
-    private func names(in folder: String) throws -> [String] {
-        try FileManager.default.contentsOfDirectory(atPath: folder).sorted()
+    private func names(in directory: String) throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: directory).sorted()
     }
 
     @Test(
-        "it has no private key, no right, and no folder but its own",
+        "it has no private key, no right, and no directory but its own",
         .enabled(if: geteuid() == 0, "reading another process's memory needs root"), arguments: Setting.pairs)
     func confined(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -36,10 +36,10 @@ struct StateProcessTests {
             #expect(
                 try names(in: "/proc/\(state)/root") == names(in: mesh.state + "/data/default/app/slot-0"))
             #expect(ProcessFile.read("/proc/\(state)/mountinfo").split(separator: "\n").count == 1)
-            // From a folder that was opened outside, `..` would lead to the keys.
+            // From a directory that was opened outside, `..` would lead to the keys.
             let above: [String] = try names(in: "/proc/\(state)/fd").map { "/proc/\(state)/fd/\($0)/.." }
-            let folders = above.filter { access($0, F_OK) == 0 }
-            #expect(try folders.map { try names(in: $0).contains("replica") } == [true])
+            let directories = above.filter { access($0, F_OK) == 0 }
+            #expect(try directories.map { try names(in: $0).contains("replica") } == [true])
             try await replica.end()
 
             let plain = try mesh.launch("plain", command: ["sleep", "600"])
@@ -74,7 +74,7 @@ struct StateProcessTests {
                 if victim == "sidecar_pid" {
                     #expect(try await process(victim, of: app) == sidecar)
                     #expect(try await app.status()["state_trouble"]["text"].text == nil)
-                    let metrics = AdminSocket.text("/metrics", of: try await app.instanceFolder()) ?? ""
+                    let metrics = AdminSocket.text("/metrics", of: try await app.instanceDirectory()) ?? ""
                     #expect(metrics.contains("mesh_state_restarts_total 2\n"))
                     #expect(metrics.contains(/mesh_state_resident_memory_bytes [1-9]/))
                     #expect(metrics.contains("\nmesh_state_cpu_seconds_total "))
@@ -157,7 +157,7 @@ struct StateProcessTests {
     }
 
     @Test(
-        "it frees its folder in the middle of a script once sidecar and launcher are gone",
+        "it frees its directory in the middle of a script once sidecar and launcher are gone",
         arguments: Setting.one)
     func orphan(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -173,9 +173,8 @@ struct StateProcessTests {
                     ProcessFile.read("/proc/\($0)/cmdline").hasSuffix("\0scripts\0")
                 }
             }
-            let (state, sidecar) = (
-                try await process("state_pid", of: app), try await process("sidecar_pid", of: app)
-            )
+            let state = try await process("state_pid", of: app)
+            let sidecar = try await process("sidecar_pid", of: app)
             // The launcher gets no chance to end the state's process.
             app.process.signal(SIGSTOP)
             kill(pid_t(sidecar), SIGKILL)
@@ -194,8 +193,8 @@ struct StateProcessTests {
             try Skip.unlessInstalled("redis-cli")
             let replica = try ReplicaShell(mesh, isStrong: true)
             try await replica.comes("set key kept", to: "OK")
-            let folder = mesh.state + "/data/default/app/slot-0"
-            let files = try names(in: folder).map { folder + "/" + $0 }
+            let directory = mesh.state + "/data/default/app/slot-0"
+            let files = try names(in: directory).map { directory + "/" + $0 }
             for file in files { chmod(file, 0) }
             kill(pid_t(try await process("state_pid", of: replica.running)), SIGKILL)
             try await eventually("the reason") {
@@ -214,7 +213,8 @@ struct StateProcessTests {
     func replicas(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")
-            let (one, other) = (try ReplicaShell(mesh), try ReplicaShell(mesh))
+            let one = try ReplicaShell(mesh)
+            let other = try ReplicaShell(mesh)
             #expect(try await one.ask("incr count") == "1")
             try await other.comes("get count", to: "1")
             kill(pid_t(try await process("state_pid", of: other.running)), SIGKILL)

@@ -60,7 +60,7 @@ struct StreamWorkerTests {
             try await add(21...40)
             try await shell.comes("scard done", to: "40")
 
-            // The killed replica comes back in its folder, and agrees.
+            // The killed replica comes back in its directory, and agrees.
             let again = try ReplicaShell(mesh, isStrong: isStrong)
             try await again.comes("scard done", to: "40")
             try await again.comes("xpending jobs workers", to: "0")

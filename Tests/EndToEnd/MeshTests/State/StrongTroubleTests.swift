@@ -37,27 +37,27 @@ struct StrongTroubleTests {
     }
 
     @Test(
-        "a replica with a copied folder says in each place which command mends it, and that one does",
+        "a replica with a copied directory says in each place which command mends it, and that one does",
         arguments: Setting.one)
-    func copiedFolder(_ setting: Setting) async throws {
+    func copiedDirectory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")
             let first = try ReplicaShell(mesh, isStrong: true)
             try await first.comes("set key value", to: "OK")
             try await first.end()
-            let folder = mesh.state + "/data/default/app"
-            try FileManager.default.moveItem(atPath: folder, toPath: mesh.work + "/saved")
-            let copied = try await mesh.host("cp", "-a", mesh.work + "/saved", folder)
+            let directory = mesh.state + "/data/default/app"
+            try FileManager.default.moveItem(atPath: directory, toPath: mesh.work + "/saved")
+            let copied = try await mesh.host("cp", "-a", mesh.work + "/saved", directory)
             #expect(copied.isSuccess, "\(copied)")
 
             let copy = try ReplicaShell(mesh, isStrong: true)
             let remedy = "`mesh state recover default/app`"
             let answer = try await copy.ask("get key")
             #expect(answer.hasPrefix("NOREPLICAS ") && answer.contains(remedy), "\(answer)")
-            for verb in ["status", "check", "why"] {
-                let said = try await mesh.host("mesh", verb)
+            for subcommand in ["status", "check", "why"] {
+                let said = try await mesh.host("mesh", subcommand)
                 #expect(said.output.contains(remedy), "\(said)")
-                #expect(said.isSuccess == (verb == "why"), "\(said)")
+                #expect(said.isSuccess == (subcommand == "why"), "\(said)")
             }
             try await copy.end()
             let recovered = try await mesh.host("mesh", "state", "recover", "default/app")

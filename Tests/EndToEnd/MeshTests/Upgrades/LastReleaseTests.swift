@@ -10,11 +10,11 @@ import Testing
 struct LastReleaseTests {
     private static let release = ReleasedTests.release + "/../d400dae"
 
-    /// - Returns: the folder.
+    /// - Returns: the directory.
     private func unpack(_ archive: String, in mesh: Mesh) async throws -> String {
-        let folder = mesh.makeFolder("released")
-        try await mesh.unpack("\(Self.release)/\(archive)", into: folder)
-        return folder
+        let directory = mesh.makeDirectory("released")
+        try await mesh.unpack("\(Self.release)/\(archive)", into: directory)
+        return directory
     }
 
     /// Each command, and each of its options with whether it takes a value: `mesh drain --off flag`.
@@ -31,7 +31,7 @@ struct LastReleaseTests {
     }
 
     @Test(
-        "every command and option of the release is still there, and moved verbs answer alike under both spellings"
+        "every command and option of the release is still there, and moved commands answer alike under both spellings"
     )
     func commands() async throws {
         try await Mesh.with(Setting(.veth, .root)) { mesh in
@@ -64,10 +64,10 @@ struct LastReleaseTests {
     }
 
     @Test(
-        "its state folder opens whole: both kinds of state, the policy, the records and the applied workloads",
+        "its state directory opens whole: both kinds of state, the policy, the records and the applied workloads",
         .enabled(if: access(release + "/state.tar.xz", F_OK) == 0, "no release is there with its saved state")
     )
-    func stateFolder() async throws {
+    func stateDirectory() async throws {
         try Skip.unlessInstalled("redis-cli")
         try await LocalNetwork.with("a") { hosts in
             let a = hosts[0]
@@ -116,12 +116,12 @@ struct LastReleaseTests {
                     .number
             }
             try await call()
-            for folder in [try Executables.folder.get(), old] {
-                try await a.install(folder, names: ["mesh-sidecar"])
+            for directory in [try Executables.directory.get(), old] {
+                try await a.install(directory, names: ["mesh-sidecar"])
                 let former = try #require(try await sidecar())
                 kill(pid_t(former), SIGKILL)
-                try await eventually("the sidecar of \(folder)", within: .seconds(60)) {
-                    UpgradeLoad.runs(try await sidecar(), folder + "/mesh-sidecar")
+                try await eventually("the sidecar of \(directory)", within: .seconds(60)) {
+                    UpgradeLoad.runs(try await sidecar(), directory + "/mesh-sidecar")
                 }
                 try await call()
             }
@@ -133,7 +133,7 @@ struct LastReleaseTests {
     func hosts() async throws {
         try Skip.unlessInstalled("redis-cli", "busybox")
         try await LocalNetwork.with("a", "b") { hosts in
-            let (a, b, new) = (hosts[0], hosts[1], try Executables.folder.get())
+            let (a, b, new) = (hosts[0], hosts[1], try Executables.directory.get())
             let version = try await a.type("--version").trimmingCharacters(in: .newlines)
             let old = try await unpack("bin.tar.xz", in: a.mesh)
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["busybox"])

@@ -1,6 +1,6 @@
 // What was released keeps working: its files are opened whole, and its executables talk to these.
 //
-// The release lies outside of the tree: a folder with its executables (bin.tar.xz), a state folder that they left
+// The release lies outside of the tree: a directory with its executables (bin.tar.xz), a state directory that they left
 // (state.tar.xz), a program that prints what is in the state (read.sh), and what it has to print (expected.tsv).
 
 import Foundation
@@ -11,7 +11,7 @@ import Testing
 struct ReleasedTests {
     /// `MESH_RELEASED`, or `shared/released/0e2c0e2` beside the checkout.
     static let release: String = {
-        if let folder = ProcessInfo.processInfo.environment["MESH_RELEASED"] { return folder }
+        if let directory = ProcessInfo.processInfo.environment["MESH_RELEASED"] { return directory }
         return URL(filePath: #filePath).deletingLastPathComponent()
             .appending(path: "../../../../../shared/released/0e2c0e2").standardized.path(
                 percentEncoded: false)
@@ -19,16 +19,16 @@ struct ReleasedTests {
     static let isThere = FileManager.default.fileExists(atPath: release + "/bin.tar.xz")
 
     @Test(
-        "a state folder of the release opens whole: data, policy, trust and records",
+        "a state directory of the release opens whole: data, policy, trust and records",
         .enabled(
             if: FileManager.default.fileExists(atPath: release + "/state.tar.xz"),
             "no release is there with its saved state"))
     func state() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
-            try await mesh.unpack(Self.release + "/state.tar.xz", into: mesh.folder + "/released")
+            try await mesh.unpack(Self.release + "/state.tar.xz", into: mesh.directory + "/released")
             let moved = try await mesh.host(
-                "sh", "-c", "rm -rf \(mesh.state); mv \(mesh.folder)/released/state \(mesh.state)")
+                "sh", "-c", "rm -rf \(mesh.state); mv \(mesh.directory)/released/state \(mesh.state)")
             #expect(moved.isSuccess, "\(moved)")
             let reader = try mesh.write(
                 String(contentsOfFile: Self.release + "/read.sh", encoding: .utf8), to: "read.sh", mode: 0o755
@@ -49,7 +49,7 @@ struct ReleasedTests {
     func stateInSidecar() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
-            let old = mesh.folder + "/released"
+            let old = mesh.directory + "/released"
             try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             let script = """
                 redis-cli -h state.mesh set key kept
@@ -83,7 +83,7 @@ struct ReleasedTests {
     func calls(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("nginx", "curl")
-            let old = mesh.folder + "/released"
+            let old = mesh.directory + "/released"
             try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
             let caller = try await mesh.start(
@@ -115,8 +115,9 @@ struct ReleasedTests {
         .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
     func relayed() async throws {
         try await Internet.with("keepsPorts", "firewall") { net in
-            let (callee, caller) = (net.hosts[1], net.hosts[2])
-            let old = caller.mesh.folder + "/released"
+            let callee = net.hosts[1]
+            let caller = net.hosts[2]
+            let old = caller.mesh.directory + "/released"
             try await caller.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             try callee.mesh.write("from behind\n", to: "www/index.html")
             let web = try callee.launch(
@@ -136,8 +137,9 @@ struct ReleasedTests {
         .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
     func hosts() async throws {
         try await Row.with("a", "b") { hosts in
-            let (new, other) = (hosts[0], hosts[1])
-            let old = other.mesh.folder + "/released"
+            let new = hosts[0]
+            let other = hosts[1]
+            let old = other.mesh.directory + "/released"
             try await other.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             try new.meet("listen: \"10.77.0.1:7400\"\ndiscover: [hosts, lan]\n")
             try other.meet("listen: [\"10.77.0.2:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
@@ -171,8 +173,10 @@ struct ReleasedTests {
         arguments: ["b", "c"])
     func row(older: String) async throws {
         try await Row.with("a", "b", "c") { hosts in
-            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
-            let old = a.mesh.folder + "/released"
+            let a = hosts[0]
+            let b = hosts[1]
+            let c = hosts[2]
+            let old = a.mesh.directory + "/released"
             try await a.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             for host in hosts { try await host.receive(old) }
             func launch(_ host: Host, _ name: String, _ options: [String], _ command: [String]) throws

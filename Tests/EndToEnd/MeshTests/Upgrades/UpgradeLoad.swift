@@ -12,7 +12,8 @@ struct UpgradeLoad {
 
     /// - Parameter isFull: 1,000 requests and 100 writes a second, in place of 20 and 10.
     init(isFull: Bool) throws {
-        (share, self.isFull) = (try NetworkShare.directory(), isFull)
+        share = try NetworkShare.directory()
+        self.isFull = isFull
         script = share + "/load.py"
         try Data(UpgradeLoad.source.utf8).write(to: URL(filePath: script))
     }

@@ -13,15 +13,15 @@ struct UpgradeTests {
 
     /// Another build: the same executables, some with further bytes at their ends.
     private func build(_ name: String, changing names: [String], in mesh: Mesh) async throws -> String {
-        let folder = mesh.work + "/" + name
+        let directory = mesh.work + "/" + name
         let script = """
             from=$1 to=$2; shift 2; mkdir -p "$to" && ln -s "$from"/mesh* "$to" || exit 1
             for name; do rm "$to/$name" && cp "$from/$name" "$to" && echo "$to" >>"$to/$name" || exit 1; done
             """
-        let words = ["sh", "-c", script, "sh", try Executables.folder.get(), folder] + names
+        let words = ["sh", "-c", script, "sh", try Executables.directory.get(), directory] + names
         let made = try await mesh.start(words, as: "build").outcome()
         try #require(made.isSuccess, "\(made)")
-        return folder
+        return directory
     }
 
     private func upgrade(_ mesh: Mesh, _ words: [String]) async throws -> Outcome {
@@ -80,7 +80,7 @@ struct UpgradeTests {
         try await Mesh.with(setting) { mesh in
             let web = try await echo(in: mesh)
             let before = try await web.status()
-            let good = try Executables.folder.get() + "/mesh-sidecar"
+            let good = try Executables.directory.get() + "/mesh-sidecar"
             let next = try await build("next", changing: [], in: mesh)
             func upgrade(by script: String) async throws -> Outcome {
                 unlink(next + "/mesh-sidecar")
@@ -109,7 +109,7 @@ struct UpgradeTests {
     func package(_ setting: Setting) async throws {
         try Skip.unlessInstalled("dpkg-deb")
         try await Mesh.with(setting) { mesh in
-            // It comes first on the PATH, and owns the mesh's folder.
+            // It comes first on the PATH, and owns the mesh's directory.
             let standIn = """
                 #!/bin/sh
                 [ "$1" = --search ] && exit 0
@@ -178,10 +178,10 @@ struct UpgradeTests {
             let before = try await programs(hosts)
             let builds = [
                 try await build("next", changing: Executables.names, in: a.mesh),
-                try await a.receive(Executables.folder.get()),
+                try await a.receive(Executables.directory.get()),
             ]
-            let stranger = try await hosts[2].mesh("upgrade", hosts[2].receive(builds[0]), "--plan")
-            #expect(stranger.ending == .exited(1) && stranger.error.contains("operator's key"), "\(stranger)")
+            let outsider = try await hosts[2].mesh("upgrade", hosts[2].receive(builds[0]), "--plan")
+            #expect(outsider.ending == .exited(1) && outsider.error.contains("operator's key"), "\(outsider)")
             try await gateway(of: hosts[1], from: a, to: builds[0], load)
 
             let rounds = Self.isLong ? 10 : 1

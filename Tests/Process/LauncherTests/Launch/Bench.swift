@@ -1,4 +1,4 @@
-// A place to launch from: its own folders, the built mesh-launch, and stand-ins for the programs that it
+// A place to launch from: its own directories, the built mesh-launch, and stand-ins for the programs that it
 // starts. Nothing outside it is written.
 
 import Foundation
@@ -23,7 +23,7 @@ enum Caller: String, CaseIterable, CustomTestStringConvertible {
     }
 
     /// An ordinary user's, for tests that root runs: of nobody that the host knows.
-    private static let strangerID: uid_t = 61_234
+    private static let outsiderID: uid_t = 61_234
 
     /// What stands before a command so that it runs as this caller.
     var prefix: [String] {
@@ -32,14 +32,14 @@ enum Caller: String, CaseIterable, CustomTestStringConvertible {
     }
 
     /// Of the user that launches.
-    var userID: uid_t { self == .user && geteuid() == 0 ? Caller.strangerID : geteuid() }
+    var userID: uid_t { self == .user && geteuid() == 0 ? Caller.outsiderID : geteuid() }
 
-    var groupID: gid_t { self == .user && geteuid() == 0 ? Caller.strangerID : getegid() }
+    var groupID: gid_t { self == .user && geteuid() == 0 ? Caller.outsiderID : getegid() }
 }
 
 final class Bench {
     let caller: Caller
-    let folder: URL
+    let directory: URL
     /// Added to the launcher's environment.
     var environment: [String: String] = [:]
 
@@ -47,45 +47,45 @@ final class Bench {
         self.caller = caller
         // Short, for the sockets' paths.
         let name = "mlt-\(UInt32.random(in: 0...UInt32.max))"
-        folder = URL(fileURLWithPath: "/tmp/\(name)")
+        directory = URL(fileURLWithPath: "/tmp/\(name)")
         let parts = ["", "bin", "run", "state", "state/trust", "config", "cache"]
         for part in parts {
             try FileManager.default.createDirectory(
-                at: folder.appending(path: part), withIntermediateDirectories: true)
+                at: directory.appending(path: part), withIntermediateDirectories: true)
             chown(path(part), caller.userID, caller.groupID)
             chmod(path(part), part == "" || part == "bin" ? 0o755 : 0o700)
         }
         let programs = ["mesh-sidecar", "mesh-node", "mesh"].map { Bench.fixtures.appending(path: $0) }
-        try Bench.copy(programs + [Bench.launcher] + Bench.runtime, to: folder.appending(path: "bin"))
-        try Data(Bench.trustBundle).write(to: folder.appending(path: "state/trust/bundle"))
+        try Bench.copy(programs + [Bench.launcher] + Bench.runtime, to: directory.appending(path: "bin"))
+        try Data(Bench.trustBundle).write(to: directory.appending(path: "state/trust/bundle"))
         chown(path("state/trust/bundle"), caller.userID, caller.groupID)
         // A sidecar of another user, whom root launches for, writes there as well.
         try write("", to: "bin/sidecar.jsonl", mode: 0o666)
     }
 
-    deinit { try? FileManager.default.removeItem(at: folder) }
+    deinit { try? FileManager.default.removeItem(at: directory) }
 
     /// By another process: a program that this one has open for writing can't be executed, and neither can
     /// one that a process just forked from this one has.
-    private static func copy(_ files: [URL], to folder: URL) throws {
+    private static func copy(_ files: [URL], to directory: URL) throws {
         let copying = Process()
         copying.executableURL = URL(fileURLWithPath: "/bin/cp")
         copying.arguments =
-            files.map { $0.path(percentEncoded: false) } + [folder.path(percentEncoded: false)]
+            files.map { $0.path(percentEncoded: false) } + [directory.path(percentEncoded: false)]
         try copying.run()
         copying.waitUntilExit()
         try #require(copying.terminationStatus == 0)
     }
 
-    func bin(_ name: String) -> URL { folder.appending(path: "bin/\(name)") }
+    func bin(_ name: String) -> URL { directory.appending(path: "bin/\(name)") }
 
-    func path(_ name: String) -> String { folder.appending(path: name).path(percentEncoded: false) }
+    func path(_ name: String) -> String { directory.appending(path: name).path(percentEncoded: false) }
 
     /// Makes the sidecar behave as its fixture describes.
     func setMode(_ mode: String) throws { try write(mode, to: "bin/mode") }
 
     func write(_ text: String, to name: String, mode: mode_t = 0o644) throws {
-        try Data(text.utf8).write(to: folder.appending(path: name))
+        try Data(text.utf8).write(to: directory.appending(path: name))
         chown(path(name), caller.userID, gid_t.max)
         chmod(path(name), mode)
     }
@@ -109,11 +109,11 @@ final class Bench {
     ///   - words: the launcher's command line.
     ///   - wrapper: a command that starts it, after the caller's own prefix.
     func start(
-        _ words: [String], from workingFolder: String = "/tmp", wrapper: [String] = []
+        _ words: [String], from workingDirectory: String = "/tmp", wrapper: [String] = []
     ) throws -> Running {
         try Running(
             caller.prefix + wrapper + [bin("mesh-launch").path(percentEncoded: false)] + words,
-            environment: variables, folder: workingFolder)
+            environment: variables, directory: workingDirectory)
     }
 
     /// Plays a scenario of the fixture `terminal`, as the caller.
@@ -121,7 +121,7 @@ final class Bench {
         let fixture = Bench.fixtures.appending(path: "terminal").path(percentEncoded: false)
         return try Running(
             ["/usr/bin/python3", fixture, scenario, bin("mesh-launch").path(percentEncoded: false)]
-                + caller.prefix, environment: variables, folder: "/tmp")
+                + caller.prefix, environment: variables, directory: "/tmp")
     }
 
     private var variables: [String: String] {
@@ -136,8 +136,8 @@ final class Bench {
     }
 
     /// Runs to the end.
-    func run(_ words: [String], from workingFolder: String = "/tmp") throws -> Finished {
-        try start(words, from: workingFolder).finish()
+    func run(_ words: [String], from workingDirectory: String = "/tmp") throws -> Finished {
+        try start(words, from: workingDirectory).finish()
     }
 
     /// Runs a shell script as the workload.
@@ -204,15 +204,16 @@ final class Bench {
         }
     }()
 
-    /// Whether everybody may pass each folder on the way to a file.
+    /// Whether everybody may pass each directory on the way to a file.
     private static func isEverybodys(_ path: String) -> Bool {
-        var folder = URL(fileURLWithPath: path).deletingLastPathComponent()
-        while folder.path(percentEncoded: false) != "/" {
+        var directory = URL(fileURLWithPath: path).deletingLastPathComponent()
+        while directory.path(percentEncoded: false) != "/" {
             var status = stat()
-            guard stat(folder.path(percentEncoded: false), &status) == 0, status.st_mode & 0o001 != 0 else {
+            guard stat(directory.path(percentEncoded: false), &status) == 0, status.st_mode & 0o001 != 0
+            else {
                 return false
             }
-            folder = folder.deletingLastPathComponent()
+            directory = directory.deletingLastPathComponent()
         }
         return true
     }

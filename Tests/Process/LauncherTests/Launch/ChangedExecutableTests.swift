@@ -9,7 +9,8 @@ extension LaunchTests {
             let bench = try Bench(.user)
             func run(_ script: String) throws {
                 let done = try Running(
-                    ["/bin/sh", "-ec", script], environment: ["PATH": "/usr/bin:/bin"], folder: bench.path("")
+                    ["/bin/sh", "-ec", script], environment: ["PATH": "/usr/bin:/bin"],
+                    directory: bench.path("")
                 ).finish()
                 try #require(done.end == .exited(0), "\(done.errors)")
             }

@@ -16,7 +16,7 @@ extension LaunchTests {
             #expect(running.finish().end == .killed(SIGKILL))
             #expect(Deadline.poll { bench.notes().last?["event"] as? String == "exit" })
             #expect(bench.notes().contains { $0["event"] as? String == "end of file" })
-            // The folder is the sidecar's to remove in such a case, or the next launch's.
+            // The directory is the sidecar's to remove in such a case, or the next launch's.
             #expect(try bench.script("true").end == .exited(0))
             bench.expectNoLeftovers()
         }
@@ -58,7 +58,7 @@ extension LaunchTests {
                 _ = running.finish()
             }
             #expect(try bench.script("true").end == .exited(0))
-            // A launch that was killed before its folder had its name leaves a hidden draft at most.
+            // A launch that was killed before its directory had its name leaves a hidden draft at most.
             bench.expectNoLeftovers()
         }
 

@@ -37,7 +37,7 @@ extension LaunchTests {
             #expect(bench.messages(1).allSatisfy { $0[8] as? String == bench.path("web.yaml") })
         }
 
-        @Test("a file is compiled anew under another trust bundle, which may read its names otherwise")
+        @Test("a file is compiled again under another trust bundle, which may read its names otherwise")
         func otherBundle() throws {
             let bench = try Bench(Caller.possible[0])
             try ConfigurationFileTests.prepare(bench, name: "web") { $0.command = ["true"] }

@@ -10,7 +10,7 @@ extension LaunchTests {
             try bench.start(["--"], wrapper: ["/bin/bash", "-c", script, "bash"]).finish()
         }
 
-        @Test("arguments, variables, folders and programs of any bytes", arguments: Caller.possible)
+        @Test("arguments, variables, directories and programs of any bytes", arguments: Caller.possible)
         func bytes(caller: Caller) throws {
             let bench = try Bench(caller)
             let script = """
@@ -38,7 +38,7 @@ extension LaunchTests {
             #expect(finished.output == "9 131000 131000\n", "\(finished.errors.prefix(500))")
         }
 
-        @Test("pipes, files and devices stay open; sockets and folders don't", arguments: Caller.possible)
+        @Test("pipes, files and devices stay open; sockets and directories don't", arguments: Caller.possible)
         func descriptors(caller: Caller) throws {
             let bench = try Bench(caller)
             let read = try shell(

@@ -106,7 +106,7 @@ extension LaunchTests {
         }
 
         @Test(
-            "its ids, groups, umask, folder, arguments and environment are its caller's",
+            "its ids, groups, umask, directory, arguments and environment are its caller's",
             arguments: Caller.possible)
         func surroundings(caller: Caller) throws {
             let bench = try Bench(caller)
@@ -176,7 +176,7 @@ extension LaunchTests {
             bench.expectNoLeftovers()
         }
 
-        @Test("started by root for a Unix user, it is that user's, with folders of its own")
+        @Test("started by root for a Unix user, it is that user's, with directories of its own")
         func namedUser() throws {
             guard Caller.root.isPossible, let entry = getpwnam("nobody") else { return }
             let bench = try Bench(.root)

@@ -4,10 +4,10 @@ import Testing
 extension LaunchTests {
     @Suite("Masks")
     struct MaskTests {
-        @Test("mesh's own folders are empty inside", arguments: Caller.possible)
-        func ownFolders(caller: Caller) throws {
+        @Test("mesh's own directories are empty inside", arguments: Caller.possible)
+        func ownDirectories(caller: Caller) throws {
             let bench = try Bench(caller)
-            for folder in ["run", "state", "config"] { try bench.write("secret", to: folder + "/key") }
+            for directory in ["run", "state", "config"] { try bench.write("secret", to: directory + "/key") }
             let finished = try bench.script(
                 "find \(bench.path("run")) \(bench.path("state")) \(bench.path("config")) -mindepth 1")
             #expect(finished.output.isEmpty, "\(finished.output)")
@@ -15,9 +15,9 @@ extension LaunchTests {
         }
 
         @Test(
-            "the session's folder is empty inside, but for a socket that is admitted",
+            "the session's directory is empty inside, but for a socket that is admitted",
             arguments: Caller.possible)
-        func sessionFolder(caller: Caller) throws {
+        func sessionDirectory(caller: Caller) throws {
             let bench = try Bench(caller)
             let session = bench.path("session")
             try FileManager.default.createDirectory(
@@ -125,8 +125,8 @@ extension LaunchTests {
             #expect(finished.lines.last == (groups.isEmpty ? "0" : "1"))
         }
 
-        @Test("a working folder under a mask is refused, and one beside stays", arguments: Caller.possible)
-        func workingFolder(caller: Caller) throws {
+        @Test("a working directory under a mask is refused, and one beside stays", arguments: Caller.possible)
+        func workingDirectory(caller: Caller) throws {
             let bench = try Bench(caller)
             let inside = bench.path("state/inner")
             try FileManager.default.createDirectory(atPath: inside, withIntermediateDirectories: true)

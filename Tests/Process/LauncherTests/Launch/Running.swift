@@ -9,7 +9,7 @@ final class Running {
     private let files: [URL]
     private var status: Int32?
 
-    init(_ words: [String], environment: [String: String], folder: String) throws {
+    init(_ words: [String], environment: [String: String], directory: String) throws {
         let stem = "/tmp/mlt-output-\(UInt32.random(in: 0...UInt32.max))"
         files = ["\(stem).out", "\(stem).err"].map { URL(fileURLWithPath: $0) }
         var actions = posix_spawn_file_actions_t()
@@ -36,7 +36,7 @@ final class Running {
         posix_spawnattr_setpgroup(&attributes, 0)
         posix_spawnattr_setflags(
             &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP))
-        let words = ["/usr/bin/env", "--chdir=\(folder)"] + words
+        let words = ["/usr/bin/env", "--chdir=\(directory)"] + words
         let arguments = words.map { strdup($0) } + [nil]
         let variables = environment.map { strdup("\($0)=\($1)") } + [nil]
         defer { for text in arguments + variables { free(text) } }
@@ -140,8 +140,8 @@ enum Host {
     }
 
     static func descriptorsAndNamespaces(_ process: pid_t) -> [String] {
-        let folder = "/proc/\(process)/fd"
-        let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
-        return (names.map { folder + "/" + $0 } + ["/proc/\(process)/ns/net"]).compactMap(link)
+        let directory = "/proc/\(process)/fd"
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+        return (names.map { directory + "/" + $0 } + ["/proc/\(process)/ns/net"]).compactMap(link)
     }
 }

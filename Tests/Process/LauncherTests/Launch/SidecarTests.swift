@@ -117,26 +117,27 @@ extension LaunchTests {
         func node(caller: Caller) throws {
             let bench = try Bench(caller)
             #expect(try bench.script("true").end == .exited(0))
-            let log = bench.folder.appending(path: "bin/node.log")
+            let log = bench.directory.appending(path: "bin/node.log")
             #expect(
                 Deadline.poll { (try? String(contentsOf: log, encoding: .utf8))?.hasSuffix(" /\n") == true })
         }
 
-        @Test("it finds the instance's folder with the configuration, for as long as the launch lasts")
-        func instanceFolder() throws {
+        @Test("it finds the instance's directory with the configuration, for as long as the launch lasts")
+        func instanceDirectory() throws {
             let bench = try Bench(Caller.possible[0])
             let running = try bench.start(["--name", "web", "--", "/bin/sh", "-c", "echo up; sleep 100"])
             running.awaitOutput("up")
             let instance = try #require(bench.messages(1).first?[2] as? String)
-            let folder = bench.folder.appending(path: "run/instances/\(instance.prefix(16))")
+            let directory = bench.directory.appending(path: "run/instances/\(instance.prefix(16))")
             let configuration = try WorkloadConfiguration(
-                canonical: [UInt8](Data(contentsOf: folder.appending(path: "config"))))
+                canonical: [UInt8](Data(contentsOf: directory.appending(path: "config"))))
             #expect(configuration.workload.name == "web")
-            let status = try FileManager.default.attributesOfItem(atPath: folder.path(percentEncoded: false))
+            let status = try FileManager.default.attributesOfItem(
+                atPath: directory.path(percentEncoded: false))
             #expect(status[.posixPermissions] as? Int == 0o700)
             guard
                 case .array(let parts) = try CBOR(
-                    canonical: [UInt8](Data(contentsOf: folder.appending(path: "launch"))))
+                    canonical: [UInt8](Data(contentsOf: directory.appending(path: "launch"))))
             else { throw CBORError.unexpected(field: "launch") }
             #expect(parts.prefix(2) == [.unsigned(UInt64(running.pid)), .text("sh")])
             running.send(SIGTERM)

@@ -58,7 +58,7 @@ extension LaunchTests {
         @Test(
             "a workload that left the group gets what is sent to the launcher's group",
             arguments: Caller.possible)
-        func stranger(caller: Caller) throws {
+        func outsider(caller: Caller) throws {
             let bench = try Bench(caller)
             let script = "import os\nos.setsid()\n" + SignalTests.recorder
             let running = try bench.start(["--", "python3", "-c", script])

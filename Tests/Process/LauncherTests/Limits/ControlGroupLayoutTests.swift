@@ -52,7 +52,7 @@ import Testing
         let message = ScopeRequest(name: "mesh-1.scope", process: 258).message()
         // Little-endian, a call, version 1; the body's length, a serial number, and the header fields' length.
         #expect(Array(message[..<4]) == [UInt8(ascii: "l"), 1, 0, 1])
-        func number(_ place: Int) -> Int { (0..<4).reduce(0) { $0 | Int(message[place + $1]) << (8 * $1) } }
+        func number(_ index: Int) -> Int { (0..<4).reduce(0) { $0 | Int(message[index + $1]) << (8 * $1) } }
         let start = (16 + number(12) + 7) & ~7
         #expect(message.count == start + number(4))
         // Its first value is the name.

@@ -6,8 +6,9 @@ import Testing
 struct MaskPlanTests {
     /// A file tree: real paths with their kinds, and links.
     private static let tree: [String: MaskPlan.Kind] = [
-        "/run/mesh": .folder, "/run/dbus": .folder, "/run/user/1000": .folder, "/run/user/1000/mesh": .folder,
-        "/run/docker.sock": .file, "/run/user/1000/podman.sock": .file, "/srv/adam/.config/mesh": .folder,
+        "/run/mesh": .directory, "/run/dbus": .directory, "/run/user/1000": .directory,
+        "/run/user/1000/mesh": .directory,
+        "/run/docker.sock": .file, "/run/user/1000/podman.sock": .file, "/srv/adam/.config/mesh": .directory,
         "/srv/adam/web.yaml": .file, "/run/dbus/system_bus_socket": .file, "/srv/app.sock": .file,
         "/srv/adam/.config/mesh/web.yaml": .file,
     ]
@@ -25,22 +26,23 @@ struct MaskPlanTests {
     }
 
     @Test("what exists is masked once, by its real path, and nothing inside another mask")
-    func folders() throws {
+    func directories() throws {
         let plan = try plan([
             "/run/user/1000/mesh", "/run/user/1000", "/run/dbus", "/var/run/dbus", "/run/nscd",
             "/run/docker.sock",
             "/var/run/docker.sock", "/run/user/1000/podman.sock",
         ])
-        #expect(plan.folders == ["/run/dbus", "/run/user/1000"])
+        #expect(plan.directories == ["/run/dbus", "/run/user/1000"])
         #expect(plan.files == ["/run/docker.sock"])
         #expect(plan.binds.isEmpty)
     }
 
-    @Test("the root folder is never masked")
-    func rootFolder() throws {
-        let plan = try MaskPlan(candidates: ["/x"], configurationFile: nil, sockets: []) { _ in ("/", .folder)
+    @Test("the root directory is never masked")
+    func rootDirectory() throws {
+        let plan = try MaskPlan(candidates: ["/x"], configurationFile: nil, sockets: []) { _ in
+            ("/", .directory)
         }
-        #expect(plan.folders.isEmpty)
+        #expect(plan.directories.isEmpty)
     }
 
     @Test("a mask hides what is below it, and no neighbour of a similar name")
@@ -70,7 +72,7 @@ struct MaskPlanTests {
     @Test("the candidates are the design's list")
     func candidates() {
         let user = MaskPlan.candidates(
-            own: ["/a", "/b"], sessionFolder: "/run/session", userID: 1000, multiplexers: ["/tmp/tmux-0"])
+            own: ["/a", "/b"], sessionDirectory: "/run/session", userID: 1000, multiplexers: ["/tmp/tmux-0"])
         for place in [
             "/a", "/b", "/run/session", "/run/user/1000", "/tmp/tmux-0", "/run/mesh", "/run/dbus",
             "/run/nscd",
@@ -78,7 +80,7 @@ struct MaskPlanTests {
             "/var/run/dbus", "/var/lib/mesh", "/etc/mesh", "/var/cache/mesh",
         ] { #expect(user.contains(place), "\(place)") }
         #expect(!user.contains("/run/user"))
-        let root = MaskPlan.candidates(own: [], sessionFolder: nil, userID: 0, multiplexers: [])
+        let root = MaskPlan.candidates(own: [], sessionDirectory: nil, userID: 0, multiplexers: [])
         #expect(root.contains("/run/user"), "root could reach every user's session")
     }
 }

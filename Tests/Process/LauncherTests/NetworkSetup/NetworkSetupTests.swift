@@ -33,7 +33,7 @@ private struct ScriptedMaker: NetworkMaker {
             case .up, .mtu: false
             case .address(let prefix, _): prefix.address.isV6
             case .route(let route): route.destination.address.isV6
-            case .doorRule(let source): source.address.isV6
+            case .portProxyRule(let source): source.address.isV6
             }
         guard isIPv6 else { return }
         calls.append("IPv6")

@@ -10,30 +10,30 @@ import Workloads
 
 @Suite("What a program says, on its way to the log")
 struct OutputLogTests {
-    /// A folder of the test's own, gone with it.
+    /// A directory of the test's own, gone with it.
     private final class Place {
         let paths: MeshPaths
 
         init() {
             var template = Array("/tmp/mesh-output.XXXXXX".utf8CString)
-            let folder = mkdtemp(&template).map { String(cString: $0) } ?? "/nonexistent"
-            paths = MeshPaths(runtime: folder, state: folder, config: folder, cache: folder)
+            let directory = mkdtemp(&template).map { String(cString: $0) } ?? "/nonexistent"
+            paths = MeshPaths(runtime: directory, state: directory, config: directory, cache: directory)
         }
 
         deinit { try? FileManager.default.removeItem(atPath: paths.state) }
 
-        func log(_ keeping: OutputKeeping = OutputKeeping()) throws -> OutputLog {
+        func log(_ keeping: OutputRetention = OutputRetention()) throws -> OutputLog {
             try OutputLog(try OutputFiles(try OutputLogTests.web(), keeping, in: paths, owner: geteuid()))
         }
 
         /// The content of the files, the oldest first.
         func files() throws -> [[UInt8]] {
-            let folder = "\(paths.outputFolder(try OutputLogTests.web()))/0"
-            let names = FileBytes.names(in: folder).filter { $0.hasPrefix(MeshPaths.outputName) }
+            let directory = "\(paths.outputDirectory(try OutputLogTests.web()))/0"
+            let names = FileBytes.names(in: directory).filter { $0.hasPrefix(MeshPaths.outputName) }
             return try names.sorted {
                 $0.utf8.count == $1.utf8.count ? $0 > $1 : $0.utf8.count > $1.utf8.count
             }
-            .map { Array(try Data(contentsOf: URL(filePath: "\(folder)/\($0)"))) }
+            .map { Array(try Data(contentsOf: URL(filePath: "\(directory)/\($0)"))) }
         }
 
         func lines() throws -> [OutputLine] {
@@ -66,7 +66,7 @@ struct OutputLogTests {
         }
         #expect(write(log.writers[1], "error\n", 6) == 6)
         for writer in log.writers { close(writer) }
-        log.finish(.workload(waitStatus: 3 << 8, complaint: nil))
+        log.finish(.workload(waitStatus: 3 << 8, failure: nil))
         #expect(log.readers == [-1, -1])
         let lines = try place.lines()
         let expected =
@@ -83,7 +83,7 @@ struct OutputLogTests {
     func rotated(files: UInt64) throws {
         let place = Place()
         let size = Limits.outputBytesMinimum
-        var log = try place.log(OutputKeeping(bytes: size, files: files))
+        var log = try place.log(OutputRetention(bytes: size, files: files))
         let text = Array((0..<1_000).map { "line \($0)\n" }.joined().utf8)
         for _ in 0..<40 {
             #expect(write(log.writers[0], text, text.count) == text.count)
@@ -108,7 +108,7 @@ struct OutputLogTests {
             var log = try place.log()
             #expect(write(log.writers[0], text, text.utf8.count) == text.utf8.count)
             log.take(0)
-            let path = "\(place.paths.outputFolder(try Self.web()))/0/\(MeshPaths.outputName)"
+            let path = "\(place.paths.outputDirectory(try Self.web()))/0/\(MeshPaths.outputName)"
             let file = open(path, O_WRONLY | O_APPEND)
             _ = write(file, "2026", 4)
             close(file)

@@ -28,7 +28,7 @@ struct SignalRouteTests {
     @Test("a child's change is the launcher's own business, a hang-up goes to who left the group")
     func special() {
         #expect(SignalRoute(signal: SIGCHLD, code: 1) == .reap)
-        #expect(SignalRoute(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToStranger)
+        #expect(SignalRoute(signal: SIGHUP, code: SignalRouteTests.kernel) == .forwardToOutsider)
         #expect(SignalRoute(signal: SIGALRM, code: SignalRouteTests.kernel) == .forward)
         #expect(SignalRoute(signal: SIGXCPU, code: SignalRouteTests.kernel) == .forward)
     }

@@ -43,6 +43,6 @@ import Transport
             let time = MonotonicTime(nanoseconds: UInt64(seconds) * 1_000_000_000)
             #expect(change.causes(endAt: time) == isCaused, "\(seconds) s")
         }
-        #expect(change.span == .milliseconds(UInt64(Limits.policyChangeFlowsMaximum)))
+        #expect(change.duration == .milliseconds(UInt64(Limits.policyChangeFlowsMaximum)))
     }
 }

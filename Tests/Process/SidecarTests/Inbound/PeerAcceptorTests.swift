@@ -31,7 +31,8 @@ struct PeerAcceptorTests {
         try #require(listen(listener, 64) == 0)
         port = try #require(Socket.localEndpoint(of: listener)).port
         var capacity = HandshakeCapacity()
-        (capacity.silent, capacity.greeted) = (2, 3)
+        capacity.silent = 2
+        capacity.handshaking = 3
         acceptor = PeerAcceptor([listener], capacity: capacity) { [admitted] socket in
             admitted.sockets.withLock { $0.append(socket) }
         }
@@ -57,8 +58,8 @@ struct PeerAcceptorTests {
 
     /// Waits for the other side's end, in order or by a reset; false where bytes came instead.
     private func isClosed(_ connection: Int32) -> Bool {
-        var patience = timeval(tv_sec: 10, tv_usec: 0)
-        setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+        var timeout = timeval(tv_sec: 10, tv_usec: 0)
+        setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &timeout, socklen_t(MemoryLayout<timeval>.size))
         var byte: UInt8 = 0
         let count = recv(connection, &byte, 1, 0)
         return count == 0 || (count < 0 && errno == ECONNRESET)
@@ -96,9 +97,9 @@ struct PeerAcceptorTests {
         let first = try connected(sending: flight)
         #expect(try await admits(1))
         for bytes in [self.flight(tagged: false), Array("GET / HTTP/1.1\r\n".utf8), flight] {
-            let stranger = try connected(sending: bytes)
-            #expect(isClosed(stranger))
-            close(stranger)
+            let outsider = try connected(sending: bytes)
+            #expect(isClosed(outsider))
+            close(outsider)
         }
         #expect(admitted.count == 1)
         close(first)
@@ -108,13 +109,13 @@ struct PeerAcceptorTests {
     func silent() async throws {
         defer { acceptor.close() }
         try acceptor.use(keys)
-        let strangers = try (0..<3).map { _ in try connected() }
-        #expect(isClosed(strangers[0]))
-        #expect(send(strangers[1], flight(), FirstFlightGate.byteCount, 0) == FirstFlightGate.byteCount)
+        let outsiders = try (0..<3).map { _ in try connected() }
+        #expect(isClosed(outsiders[0]))
+        #expect(send(outsiders[1], flight(), FirstFlightGate.byteCount, 0) == FirstFlightGate.byteCount)
         #expect(try await admits(1))
         let honest = try connected(sending: flight())
         #expect(try await admits(2))
-        for connection in strangers + [honest] { close(connection) }
+        for connection in outsiders + [honest] { close(connection) }
     }
 
     @Test("what is refused for want of room at the event loop is admitted once that has taken some")

@@ -57,10 +57,10 @@ struct WorkloadConnectorTests {
         #expect(refused.failure == .workloadRefused && rest.count == 2)
     }
 
-    @Test("with patience, a port that opens late is still reached")
-    func patience() async throws {
+    @Test("with a timeout, a port that opens late is still reached")
+    func timeout() async throws {
         let late = try LoopbackServer(isOpen: false)
-        let outcome = try await connect([(loopback(8), late.endpoint)], patience: .distantFuture) {
+        let outcome = try await connect([(loopback(8), late.endpoint)], timeout: .distantFuture) {
             late.open()
         }
         Socket.abort(try #require(outcome.socket))
@@ -88,7 +88,7 @@ struct WorkloadConnectorTests {
 
     private func connect(
         _ pairs: [(Endpoint, Endpoint)], rest: [(Endpoint, Endpoint)] = [], asked: Asked = Asked(),
-        patience: NIODeadline = .uptimeNanoseconds(0),
+        timeout: NIODeadline = .uptimeNanoseconds(0),
         meanwhile: @escaping @Sendable () -> Void = {}
     ) async throws -> Outcome {
         let namespaces = try NamespaceFixture()
@@ -106,7 +106,7 @@ struct WorkloadConnectorTests {
                 return more
             }
             let connector = WorkloadConnector(
-                routes: all, loop: loop, sockets: thread, patience: patience
+                routes: all, loop: loop, sockets: thread, retryDeadline: timeout
             ) { outcome in
                 switch outcome {
                 case .connected(let socket): promise.succeed(Outcome(socket: socket))

@@ -29,7 +29,7 @@ struct WorkloadRoutesTests {
         let loopback = IPAddress(v4: 0x7F00_0001)
         #expect(first.map(\.destination) == [WorkloadRoutesTests.own, loopback].map { Endpoint($0, 80) })
         let rest = routes.rest()
-        #expect(rest.map(\.kind.place) == [.mesh, .workload])
+        #expect(rest.map(\.kind.location) == [.mesh, .workload])
         #expect(rest.allSatisfy { $0.kind.isIPv6 && $0.source.port == 40_000 })
         for (route, old) in zip(rest, first) {
             #expect(route.source.address == WorkloadRoutesTests.twin(old.source.address))

@@ -75,7 +75,7 @@ struct NamespaceThreadTests {
     func stock() throws {
         let fixture = try NamespaceFixture()
         try fixture.sendNetwork()
-        var kinds = [SocketKind.meshTCP, .meshUDP, .workloadTCP, SocketKind(place: .mesh, use: .errors)]
+        var kinds = [SocketKind.meshTCP, .meshUDP, .workloadTCP, SocketKind(location: .mesh, use: .errors)]
         for kind in kinds {
             var twin = kind
             twin.isIPv6 = true

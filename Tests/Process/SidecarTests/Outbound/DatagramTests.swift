@@ -136,8 +136,8 @@ struct DatagramTests {
             #expect(workload.receive() == "answer")
             workload.send("more", to: other)
             #expect(await fixture.eventually { $0.link.ports == [nil, other.port] })
-            let stranger = DatagramSocket(0x7F00_0002)
-            stranger.send("mine?", to: other)
+            let outsider = DatagramSocket(0x7F00_0002)
+            outsider.send("mine?", to: other)
             #expect(await fixture.eventually { $0.unreachable?.destination == other })
             try await fixture.run { $0.outbound?.receiveReset(.idle) }
             #expect(await fixture.eventually { $0.guestListener == nil && $0.beganCount == 1 })

@@ -14,8 +14,8 @@ import Workloads
 struct RecordFileTests {
     @Test("each line ends in a hash over the line and the hash before it")
     func chain() throws {
-        try withFolder { folder in
-            let path = folder + "/a/b/r.jsonl"
+        try withDirectory { directory in
+            let path = directory + "/a/b/r.jsonl"
             var file = RecordFile(path: path)
             #expect(write([record(1), record(2)], to: &file).written == 2)
             file.close()
@@ -29,8 +29,8 @@ struct RecordFileTests {
 
     @Test("a later writer goes on with the chain of an earlier one")
     func chainGoesOn() throws {
-        try withFolder { folder in
-            let path = folder + "/r.jsonl"
+        try withDirectory { directory in
+            let path = directory + "/r.jsonl"
             for number in 1...3 {
                 var file = RecordFile(path: path)
                 #expect(write([record(UInt64(number))], to: &file).written == 1)
@@ -43,8 +43,8 @@ struct RecordFileTests {
 
     @Test("a later writer goes on with the chain over a rotation, and behind a torn line")
     func chainGoesOnBehind() throws {
-        try withFolder { folder in
-            let path = folder + "/r.jsonl"
+        try withDirectory { directory in
+            let path = directory + "/r.jsonl"
             func write(_ number: UInt64) {
                 var file = RecordFile(path: path)
                 #expect(self.write([record(number)], to: &file).written == 1)
@@ -64,23 +64,23 @@ struct RecordFileTests {
         }
     }
 
-    @Test("files and folders are their owner's alone")
+    @Test("files and directories are their owner's alone")
     func modes() throws {
-        try withFolder { folder in
-            let path = folder + "/ns/name/r.jsonl"
+        try withDirectory { directory in
+            let path = directory + "/ns/name/r.jsonl"
             var file = RecordFile(path: path)
             _ = write([record(1)], to: &file)
             file.close()
             var status = stat()
             #expect(stat(path, &status) == 0 && status.st_mode & 0o777 == 0o600)
-            #expect(stat(folder + "/ns/name", &status) == 0 && status.st_mode & 0o777 == 0o700)
+            #expect(stat(directory + "/ns/name", &status) == 0 && status.st_mode & 0o777 == 0o700)
         }
     }
 
     @Test("a full file is kept as the first older one, the fifth goes")
     func rotation() throws {
-        try withFolder { folder in
-            let path = folder + "/r.jsonl"
+        try withDirectory { directory in
+            let path = directory + "/r.jsonl"
             // Sparse files, as if much had been written.
             for number in 1...6 {
                 let old = open(path, O_WRONLY | O_CREAT, 0o600)
@@ -97,8 +97,8 @@ struct RecordFileTests {
 
     @Test("when the oldest file goes, a line says which hash it ended in; removals stand there, too")
     func cut() throws {
-        try withFolder { folder in
-            let path = folder + "/r.jsonl"
+        try withDirectory { directory in
+            let path = directory + "/r.jsonl"
             var file = RecordFile(path: path, fileBytes: 4_000)
             let removal = RecordRemoval(
                 workload: "a/b", instances: 3, bytes: 12, until: WallTime(milliseconds: 0))
@@ -171,11 +171,11 @@ struct RecordFileTests {
         return String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init)
     }
 
-    private func withFolder(_ body: (String) throws -> Void) throws {
-        let folder = "/tmp/mesh-records-\(getpid())-\(UInt32.random(in: 0 ... .max))"
-        try #require(mkdir(folder, 0o700) == 0)
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        try body(folder)
+    private func withDirectory(_ body: (String) throws -> Void) throws {
+        let directory = "/tmp/mesh-records-\(getpid())-\(UInt32.random(in: 0 ... .max))"
+        try #require(mkdir(directory, 0o700) == 0)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        try body(directory)
     }
 }
 

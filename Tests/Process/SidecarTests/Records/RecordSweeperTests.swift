@@ -14,16 +14,16 @@ struct RecordSweeperTests {
     private static let own = InstanceID([UInt8](repeating: 9, count: 16))!
 
     private final class Place {
-        let folder = "/tmp/mesh-sweep-\(getpid())-\(UInt32.random(in: 0 ... .max))"
+        let directory = "/tmp/mesh-sweep-\(getpid())-\(UInt32.random(in: 0 ... .max))"
         var paths: MeshPaths {
-            MeshPaths(runtime: folder + "/run", state: folder, config: folder, cache: folder)
+            MeshPaths(runtime: directory + "/run", state: directory, config: directory, cache: directory)
         }
 
-        deinit { try? FileManager.default.removeItem(atPath: folder) }
+        deinit { try? FileManager.default.removeItem(atPath: directory) }
 
         /// With as many bytes on the disk, last written so many seconds ago.
         func write(_ name: String, kibibytes: Int = 4, age: Int = 0) throws {
-            let path = "\(folder)/records/\(name)"
+            let path = "\(directory)/records/\(name)"
             try FileManager.default.createDirectory(
                 atPath: (path as NSString).deletingLastPathComponent, withIntermediateDirectories: true)
             try Data(repeating: 1, count: kibibytes << 10).write(to: URL(fileURLWithPath: path))
@@ -34,7 +34,7 @@ struct RecordSweeperTests {
         }
 
         func names(_ workload: String) -> [String] {
-            ((try? FileManager.default.contentsOfDirectory(atPath: "\(folder)/records/\(workload)")) ?? [])
+            ((try? FileManager.default.contentsOfDirectory(atPath: "\(directory)/records/\(workload)")) ?? [])
                 .sorted()
         }
 
@@ -49,10 +49,9 @@ struct RecordSweeperTests {
     func ended() throws {
         let place = Place()
         let old = 91 * 86_400
-        let (gone, runs, locked) = (
-            String(repeating: "1", count: 32), String(repeating: "2", count: 32),
-            String(repeating: "3", count: 32)
-        )
+        let gone = String(repeating: "1", count: 32)
+        let runs = String(repeating: "2", count: 32)
+        let locked = String(repeating: "3", count: 32)
         for name in [gone, gone + ".jsonl.1", runs, locked] {
             try place.write("a/web/\(name.contains(".") ? name : name + ".jsonl")", age: old)
         }
@@ -60,8 +59,8 @@ struct RecordSweeperTests {
         try place.write("b/job/new.jsonl")
         try place.write("c/job/\(gone).jsonl", age: old)
         try FileManager.default.createDirectory(
-            atPath: "\(place.paths.instancesFolder)/\(runs.prefix(16))", withIntermediateDirectories: true)
-        let file = open("\(place.folder)/records/a/web/\(locked).jsonl", O_RDONLY)
+            atPath: "\(place.paths.instancesDirectory)/\(runs.prefix(16))", withIntermediateDirectories: true)
+        let file = open("\(place.directory)/records/a/web/\(locked).jsonl", O_RDONLY)
         flock(file, LOCK_SH)
         defer { close(file) }
         var sweeper = try place.sweeper()
@@ -84,7 +83,7 @@ struct RecordSweeperTests {
         #expect(sweeper.sweep(isUrgent: false, at: Now.current()).first?.instances == 2)
         #expect(place.names("a/web") == ["0.jsonl", "1.jsonl", "kept"])
         try place.write("a/web/2.jsonl", kibibytes: 400, age: 2)
-        unlink("\(place.folder)/records/.swept")
+        unlink("\(place.directory)/records/.swept")
         var other = RecordSweeper(
             paths: place.paths, workload: try WorkloadName(namespace: "a", name: "db"),
             instance: RecordSweeperTests.own, bound: RecordBound())

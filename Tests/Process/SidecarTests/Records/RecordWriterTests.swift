@@ -104,7 +104,7 @@ struct RecordWriterTests {
     func diskFull() async throws {
         try await Bench.withAsync { bench in
             let told = Mutex<[Bool]>([])
-            // A folder where the file should be refuses every write.
+            // A directory where the file should be refuses every write.
             try #require(mkdir(bench.path, 0o700) == 0)
             let writer = bench.writer { isPressed in told.withLock { $0.append(isPressed) } }
             writer.renew(bench.credential(1))
@@ -166,9 +166,9 @@ struct RecordWriterTests {
     }
 }
 
-/// A folder, and somebody who writes in it.
+/// A directory, and somebody who writes in it.
 private final class Bench {
-    let folder = "/tmp/mesh-records-\(getpid())-\(UInt32.random(in: 0 ... .max))"
+    let directory = "/tmp/mesh-records-\(getpid())-\(UInt32.random(in: 0 ... .max))"
     let instance = InstanceID([UInt8](repeating: 3, count: 16))!
     let now = Now.current()
     private var random = SeededRandom(seed: 1)
@@ -176,21 +176,21 @@ private final class Bench {
 
     static func with<R>(_ body: (Bench) throws -> R) throws -> R {
         let bench = Bench()
-        try #require(mkdir(bench.folder, 0o700) == 0)
-        defer { try? FileManager.default.removeItem(atPath: bench.folder) }
+        try #require(mkdir(bench.directory, 0o700) == 0)
+        defer { try? FileManager.default.removeItem(atPath: bench.directory) }
         return try body(bench)
     }
 
     static func withAsync<R>(_ body: (Bench) async throws -> R) async throws -> R {
         let bench = Bench()
-        try #require(mkdir(bench.folder, 0o700) == 0)
-        defer { try? FileManager.default.removeItem(atPath: bench.folder) }
+        try #require(mkdir(bench.directory, 0o700) == 0)
+        defer { try? FileManager.default.removeItem(atPath: bench.directory) }
         return try await body(bench)
     }
 
     private init() { domain = SimulatedDomain(name: "bench", random: &random, at: now.wall) }
 
-    var path: String { folder + "/r.jsonl" }
+    var path: String { directory + "/r.jsonl" }
     var signer: RecordSigner { RecordSigner(instance: instance, incarnation: 7) }
 
     func writer(pressed: @escaping @Sendable (Bool) -> Void = { _ in }) -> RecordWriter {

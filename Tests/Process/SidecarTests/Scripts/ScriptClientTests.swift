@@ -120,7 +120,7 @@ struct ScriptClientTests {
     }
 
     @Test("a script that isn't done in time is ended")
-    func patience() {
+    func timeout() {
         let stage = Stage([
             { channel in
                 // Until the client closes.
@@ -128,7 +128,7 @@ struct ScriptClientTests {
                 Self.listen(channel)
             }
         ])
-        let client = ScriptClient(starter: stage, patience: .milliseconds(10)) { _, _ in }
+        let client = ScriptClient(starter: stage, timeout: .milliseconds(10)) { _, _ in }
         #expect(run(client) == "-ERR the script was ended: it isn't done after 0.01 s\r\n")
         #expect(stage.endCount == 1)
     }

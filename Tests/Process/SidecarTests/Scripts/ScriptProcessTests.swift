@@ -24,7 +24,9 @@ struct ScriptProcessTests {
             posix_spawn_file_actions_init(&actions)
             defer { posix_spawn_file_actions_destroy(&actions) }
             posix_spawn_file_actions_adddup2(&actions, source, ScriptLaunch.channelDescriptor)
-            let arguments: [UnsafeMutablePointer<CChar>?] = [strdup(path), strdup(ScriptLaunch.verb), nil]
+            let arguments: [UnsafeMutablePointer<CChar>?] = [
+                strdup(path), strdup(ScriptLaunch.subcommand), nil,
+            ]
             var variables = ["SWIFT_BACKTRACE=enable=no"]
             if let libraries = getenv("LD_LIBRARY_PATH") {
                 variables.append("LD_LIBRARY_PATH=" + String(cString: libraries))
@@ -45,18 +47,18 @@ struct ScriptProcessTests {
         deinit { endScripts() }
 
         private static var executable: String {
-            var folder = Bundle.main.executableURL?.deletingLastPathComponent()
+            var directory = Bundle.main.executableURL?.deletingLastPathComponent()
             if let option = CommandLine.arguments.firstIndex(of: "--test-bundle-path") {
-                folder = URL(filePath: CommandLine.arguments[option + 1]).deletingLastPathComponent()
+                directory = URL(filePath: CommandLine.arguments[option + 1]).deletingLastPathComponent()
             }
-            return folder?.appending(path: "mesh-sidecar").path ?? ""
+            return directory?.appending(path: "mesh-sidecar").path ?? ""
         }
     }
 
     private let spawner = Spawner()
     private let client: ScriptClient
 
-    init() { client = ScriptClient(starter: spawner, patience: .seconds(60)) { _, _ in } }
+    init() { client = ScriptClient(starter: spawner, timeout: .seconds(60)) { _, _ in } }
 
     private func run(
         _ script: String, keys: [String] = [], arguments: [String] = [], version: UInt8 = 2,
@@ -198,7 +200,7 @@ struct ScriptProcessTests {
     @Test("a script may log so many lines, and no more", arguments: [0, 1])
     func logging(more: Int) {
         var lines: [String] = []
-        let client = ScriptClient(starter: spawner, patience: .seconds(60)) { lines.append("\($0) \($1)") }
+        let client = ScriptClient(starter: spawner, timeout: .seconds(60)) { lines.append("\($0) \($1)") }
         let count = Limits.scriptLogLinesMaximum + more
         let script = "for i = 1, \(count) do redis.log(redis.LOG_WARNING, 'line', i) end"
         _ = client.run(.text(ByteString(script)), keys: [], arguments: [], version: 2) { _, _ in [] }

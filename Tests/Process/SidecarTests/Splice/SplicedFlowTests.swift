@@ -30,7 +30,7 @@ struct SplicedFlowTests {
             #expect(await pair.eventually { $0.calleeEnd == .finished && $0.callerEnd == .finished })
             #expect(await pair.run { [$0.lent.bytesSent, $0.lent.bytesReceived] } == [5, 19])
             #expect(await pair.run { [$0.permit.bytesReceived, $0.permit.bytesSent] } == [5, 19])
-            #expect(await pair.run { $0.lent.answerSpan != nil })
+            #expect(await pair.run { $0.lent.answerTimeout != nil })
         }
     }
 
@@ -210,7 +210,8 @@ private struct LentPair {
     init() async throws {
         let (client, callerEnd) = try WorkloadSocket.pair()
         let (program, calleeEnd) = try WorkloadSocket.pair()
-        (caller, callee) = (WorkloadSocket(callerEnd), WorkloadSocket(calleeEnd))
+        caller = WorkloadSocket(callerEnd)
+        callee = WorkloadSocket(calleeEnd)
         state = try await OnLoop { try LentState(client, program, on: $0) }
     }
 

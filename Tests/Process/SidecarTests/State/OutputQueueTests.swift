@@ -8,7 +8,8 @@ struct OutputQueueTests {
     @Test("what goes in comes out in order, whatever the pieces", arguments: [1, 1000, 700_000, 3_000_000])
     func order(piece: Int) {
         var queue = OutputQueue()
-        var (written, read) = (0, 0)
+        var written = 0
+        var read = 0
         for round in 0..<60 {
             let size = round % 3 == 0 ? piece : piece / 2 + 1
             let bytes = (0..<min(size, 4096)).map { UInt8(truncatingIfNeeded: written + $0) }
@@ -20,8 +21,8 @@ struct OutputQueueTests {
             while left > 0, !queue.isEmpty {
                 let taken = queue.send { waiting in
                     let count = min(waiting.count, left)
-                    for place in 0..<count where waiting[place] != UInt8(truncatingIfNeeded: read + place) {
-                        Issue.record("another byte at \(read + place)")
+                    for index in 0..<count where waiting[index] != UInt8(truncatingIfNeeded: read + index) {
+                        Issue.record("another byte at \(read + index)")
                         return -1
                     }
                     return count

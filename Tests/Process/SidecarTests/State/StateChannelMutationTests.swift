@@ -37,8 +37,10 @@ struct StateChannelMutationTests {
     @Test("every message arrives as it was sent")
     func messages() throws {
         var configuration = WorkloadConfiguration.State()
-        (configuration.fsync, configuration.conditional) = (.none, .deny)
-        (configuration.memory, configuration.replicas) = (.max, 5)
+        configuration.fsync = .none
+        configuration.conditional = .deny
+        configuration.memory = .max
+        configuration.replicas = 5
         let settings = StateSettings(
             workload: "a/b", path: "/data", replica: [9], group: try #require(StateGroup([UInt8](0..<16))),
             otherGroup: try #require(StateGroup([UInt8](16..<32))), configuration: configuration,

@@ -9,48 +9,48 @@ import Transport
 @testable import Sidecar
 
 /// The log on real files.
-@Suite("The state's folder on a disk")
+@Suite("The state's directory on a disk")
 struct StateDiskTests {
     private static let group = StateGroup([UInt8](repeating: 7, count: 16))!
 
-    private func withFolder(_ body: (String) throws -> Void) throws {
-        let folder = "/tmp/mesh-state-\(getpid())-\(UInt32.random(in: 0 ... .max))"
-        defer { try? FileManager.default.removeItem(atPath: folder) }
-        try body(folder + "/ns/name")
+    private func withDirectory(_ body: (String) throws -> Void) throws {
+        let directory = "/tmp/mesh-state-\(getpid())-\(UInt32.random(in: 0 ... .max))"
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        try body(directory + "/ns/name")
     }
 
-    @Test("folder and files are their owner's alone, and one process owns them")
+    @Test("directory and files are their owner's alone, and one process owns them")
     func ownership() throws {
-        try withFolder { path in
-            var first: StateFolder? = try StateFolder(path: path)
+        try withDirectory { path in
+            var first: StateDirectory? = try StateDirectory(path: path)
             _ = try first?.perform(.write(file: "log-1", offset: 0, [1, 2, 3]))
             var status = stat()
             #expect(stat(path, &status) == 0 && status.st_mode & 0o777 == 0o700)
             #expect(stat(path + "/log-1", &status) == 0 && status.st_mode & 0o777 == 0o600)
-            #expect(throws: StateFolderError.self) { try StateFolder(path: path) }
+            #expect(throws: StateDirectoryError.self) { try StateDirectory(path: path) }
             first = nil
-            #expect(throws: Never.self) { try StateFolder(path: path) }
+            #expect(throws: Never.self) { try StateDirectory(path: path) }
             // What others may read is closed to them before anything is written.
             chmod(path, 0o755)
-            _ = try StateFolder(path: path)
+            _ = try StateDirectory(path: path)
             #expect(stat(path, &status) == 0 && status.st_mode & 0o777 == 0o700)
         }
     }
 
-    @Test("a relative path is made below the working folder, not below the root")
+    @Test("a relative path is made below the working directory, not below the root")
     func relative() throws {
         let up = FileManager.default.currentDirectoryPath.split(separator: "/").map { _ in "../" }.joined()
-        try withFolder { path in
-            _ = try StateFolder(path: up + path.dropFirst())
+        try withDirectory { path in
+            _ = try StateDirectory(path: up + path.dropFirst())
             var status = stat()
             #expect(stat(path, &status) == 0 && status.st_mode & 0o777 == 0o700)
         }
     }
 
-    @Test("a replica's name stays with its folder, also where that is moved; a copy gets another")
+    @Test("a replica's name stays with its directory, also where that is moved; a copy gets another")
     func name() throws {
-        try withFolder { path in
-            func name(_ path: String) throws -> [UInt8] { try StateFolder(path: path).replicaName() }
+        try withDirectory { path in
+            func name(_ path: String) throws -> [UInt8] { try StateDirectory(path: path).replicaName() }
             let first = try name(path)
             #expect(try first.count == 16 && name(path) == first)
             try FileManager.default.copyItem(atPath: path, toPath: path + "-copy")
@@ -66,33 +66,35 @@ struct StateDiskTests {
 
     @Test("every operation does what the seam says, and a symbolic link is no file")
     func operations() throws {
-        try withFolder { path in
-            let folder = try StateFolder(path: path)
-            #expect(try folder.perform(.read(file: "a", offset: 0, count: 9)) == .bytes([]))
-            #expect(try folder.perform(.write(file: "a", offset: 4, [5, 6])) == .done)
-            #expect(try folder.perform(.read(file: "a", offset: 0, count: 9)) == .bytes([0, 0, 0, 0, 5, 6]))
-            #expect(try folder.perform(.read(file: "a", offset: 6, count: 9)) == .bytes([]))
-            #expect(try folder.perform(.preallocate(file: "b", size: 10_000)) == .done)
-            #expect(try folder.perform(.preallocate(file: "b", size: 5_000)) == .done)
+        try withDirectory { path in
+            let directory = try StateDirectory(path: path)
+            #expect(try directory.perform(.read(file: "a", offset: 0, count: 9)) == .bytes([]))
+            #expect(try directory.perform(.write(file: "a", offset: 4, [5, 6])) == .done)
+            #expect(
+                try directory.perform(.read(file: "a", offset: 0, count: 9)) == .bytes([0, 0, 0, 0, 5, 6]))
+            #expect(try directory.perform(.read(file: "a", offset: 6, count: 9)) == .bytes([]))
+            #expect(try directory.perform(.preallocate(file: "b", size: 10_000)) == .done)
+            #expect(try directory.perform(.preallocate(file: "b", size: 5_000)) == .done)
             let files = [DiskFile(name: "a", size: 6), DiskFile(name: "b", size: 10_000)]
-            #expect(try folder.perform(.list) == .files(files))
-            #expect(try folder.perform(.sync(file: "a")) == .done)
-            #expect(throws: DiskFailure.self) { try folder.perform(.sync(file: "c")) }
-            #expect(try folder.perform(.rename(from: "a", to: "b")) == .done)
-            #expect(try folder.perform(.write(file: "b", offset: 0, [9])) == .done)
-            #expect(try folder.perform(.read(file: "b", offset: 0, count: 9)) == .bytes([9, 0, 0, 0, 5, 6]))
-            #expect(try folder.perform(.syncFolder) == .done)
-            #expect(try folder.perform(.remove(file: "b")) == .done)
-            #expect(try folder.perform(.remove(file: "b")) == .done)
+            #expect(try directory.perform(.list) == .files(files))
+            #expect(try directory.perform(.sync(file: "a")) == .done)
+            #expect(throws: DiskFailure.self) { try directory.perform(.sync(file: "c")) }
+            #expect(try directory.perform(.rename(from: "a", to: "b")) == .done)
+            #expect(try directory.perform(.write(file: "b", offset: 0, [9])) == .done)
+            #expect(
+                try directory.perform(.read(file: "b", offset: 0, count: 9)) == .bytes([9, 0, 0, 0, 5, 6]))
+            #expect(try directory.perform(.syncDirectory) == .done)
+            #expect(try directory.perform(.remove(file: "b")) == .done)
+            #expect(try directory.perform(.remove(file: "b")) == .done)
             symlink("/etc/passwd", path + "/l")
-            #expect(try folder.perform(.list) == .files([]))
-            #expect(throws: DiskFailure.self) { try folder.perform(.read(file: "l", offset: 0, count: 1)) }
+            #expect(try directory.perform(.list) == .files([]))
+            #expect(throws: DiskFailure.self) { try directory.perform(.read(file: "l", offset: 0, count: 1)) }
             // More files than are kept open.
             for number in 0..<20 {
-                _ = try folder.perform(.write(file: "f\(number)", offset: 0, [UInt8(number)]))
+                _ = try directory.perform(.write(file: "f\(number)", offset: 0, [UInt8(number)]))
             }
             for number in 0..<20 {
-                let read = try folder.perform(.read(file: "f\(number)", offset: 0, count: 2))
+                let read = try directory.perform(.read(file: "f\(number)", offset: 0, count: 2))
                 #expect(read == .bytes([UInt8(number)]))
             }
         }
@@ -100,7 +102,7 @@ struct StateDiskTests {
 
     @Test("a log on the disk's thread is found again, whole, by the next process")
     func log() throws {
-        try withFolder { path in
+        try withDirectory { path in
             var owner = try DiskOwner(path: path, segmentBytes: 65_536)
             owner.run { $0.open(effects: &$1) }
             owner.settle()
@@ -124,8 +126,8 @@ struct StateDiskTests {
         "a full file system refuses records, loses none that was durable, and clears by itself",
         .enabled(if: geteuid() == 0, "mounting a small file system needs root"))
     func fullDisk() throws {
-        try withFolder { path in
-            _ = try StateFolder(path: path)
+        try withDirectory { path in
+            _ = try StateDirectory(path: path)
             let mounted = mount("mesh-test", path, "tmpfs", 0, "size=4m,mode=0700")
             try #require(mounted == 0, "mount: \(errno)")
             defer { umount2(path, Int32(MNT_DETACH)) }
@@ -199,7 +201,7 @@ private struct DiskOwner {
 
     init(path: String, segmentBytes: Int) throws {
         let mailbox = mailbox
-        disk = try StateDisk(folder: StateFolder(path: path)) { outcome, _ in mailbox.put(outcome) }
+        disk = try StateDisk(directory: StateDirectory(path: path)) { outcome, _ in mailbox.put(outcome) }
         let group = StateGroup([UInt8](repeating: 7, count: 16))!
         log = StateLog(configuration: StateLogConfiguration(group: group, segmentBytes: segmentBytes))
     }

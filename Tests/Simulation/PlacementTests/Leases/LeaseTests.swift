@@ -107,38 +107,39 @@ struct LeaseTests {
             world.run(seconds: 1 + world.numbers.below(8))
             let writer = world.hosts.firstIndex { $0.program != nil }
             let any = world.numbers.below(count)
-            let (index, span) = (
-                world.numbers.below(2) == 0 ? writer ?? any : any, 500 + world.numbers.below(20_000)
-            )
-            let (other, term) = (world.numbers.below(count), world.hosts[index].order.term)
+            let index = world.numbers.below(2) == 0 ? writer ?? any : any
+            let duration = 500 + world.numbers.below(20_000)
+            let other = world.numbers.below(count)
+            let term = world.hosts[index].order.term
             switch world.numbers.below(14) {
-            case 0, 1: world.isolate(index, for: span)
-            case 2: world.isolate(index, for: span, sending: false)
-            case 3: world.isolate(index, for: span, receiving: false)
-            case 4: world.cuts[index][other] = world.time + span
+            case 0, 1: world.isolate(index, for: duration)
+            case 2: world.isolate(index, for: duration, sending: false)
+            case 3: world.isolate(index, for: duration, receiving: false)
+            case 4: world.cuts[index][other] = world.time + duration
             case 5:
                 let side = (0..<count).map { _ in world.numbers.below(2) }
                 for (one, two) in (0..<count * count).map({ ($0 / count, $0 % count) })
                 where side[one] != side[two] {
-                    world.cuts[one][two] = world.time + span
+                    world.cuts[one][two] = world.time + duration
                 }
-            case 6: world.hosts[index].pausedUntil = world.time + span
-            case 7: world.killRunner(index, for: span / 4)
-            case 8: world.reset(index, for: span)
-            case 9: world.hosts[index].fullUntil = world.time + span
+            case 6: world.hosts[index].pausedUntil = world.time + duration
+            case 7: world.killRunner(index, for: duration / 4)
+            case 8: world.reset(index, for: duration)
+            case 9: world.hosts[index].fullUntil = world.time + duration
             case 10, 11:
                 world.order(on: index, home: "h\(other)", epoch: term.epoch + world.numbers.next() % 3)
             case 12:
                 // The other side of a cut names a new home at once, and its runners forget their last grants.
-                world.isolate(index, for: span)
+                world.isolate(index, for: duration)
                 world.order(on: other, home: "h\(other)", epoch: term.epoch + 1)
                 for host in 0..<count where host != index { world.killRunner(host, for: 0) }
             default:
-                // A person removes a host that is off for good.
+                // A person removes a host that is off permanently.
                 guard gone == nil, other != index, world.hosts.allSatisfy({ $0.disk.voters.hosts.count >= 3 })
                 else { continue }
                 world.reset(index, for: 1 << 40)
-                (gone, world.hosts[other].off) = (index, ["h\(index)"])
+                gone = index
+                world.hosts[other].off = ["h\(index)"]
             }
         }
         world.isRough = false

@@ -76,20 +76,21 @@ struct LeaseWorld {
 
     // MARK: Faults
 
-    mutating func isolate(_ index: Int, for span: Int, sending: Bool = true, receiving: Bool = true) {
+    mutating func isolate(_ index: Int, for duration: Int, sending: Bool = true, receiving: Bool = true) {
         for other in hosts.indices {
-            if sending { cuts[index][other] = time + span }
-            if receiving { cuts[other][index] = time + span }
+            if sending { cuts[index][other] = time + duration }
+            if receiving { cuts[other][index] = time + duration }
         }
     }
 
-    mutating func killRunner(_ index: Int, for span: Int) {
-        (hosts[index].lease, hosts[index].heard) = (nil, [:])
-        hosts[index].startsAt = max(hosts[index].startsAt, time + span)
+    mutating func killRunner(_ index: Int, for duration: Int) {
+        hosts[index].lease = nil
+        hosts[index].heard = [:]
+        hosts[index].startsAt = max(hosts[index].startsAt, time + duration)
     }
 
-    mutating func reset(_ index: Int, for span: Int) {
-        killRunner(index, for: span)
+    mutating func reset(_ index: Int, for duration: Int) {
+        killRunner(index, for: duration)
         (hosts[index].program, hosts[index].offset) = (nil, numbers.below(100_000))
     }
 
@@ -148,15 +149,17 @@ struct LeaseWorld {
     /// As a volume agent does.
     private mutating func operate(_ index: Int) {
         var statuses = living(index)
-        let (name, term) = (hosts[index].name, hosts[index].order.term)
+        let name = hosts[index].name
+        let term = hosts[index].order.term
         statuses[name] = hosts[index].lease?.status
         let view = LeaseView(LeaseWorld.origin, term: term, living: statuses, off: hosts[index].off)
         if view.verdict != hosts[index].verdict.value { hosts[index].verdict = (view.verdict, time) }
-        let (span, epoch) = (time - hosts[index].verdict.since, max(view.epoch, term.epoch) + 1)
+        let duration = time - hosts[index].verdict.since
+        let epoch = max(view.epoch, term.epoch) + 1
         let turn = statuses.keys.count { $0 < name }
-        if case .stale(let home) = view.verdict, span >= (turn + 1) * 4_000 {
+        if case .stale(let home) = view.verdict, duration >= (turn + 1) * 4_000 {
             order(on: index, home: home, epoch: epoch)
-        } else if view.verdict == .lapsed, span >= turn * 4_000,
+        } else if view.verdict == .lapsed, duration >= turn * 4_000,
             let home = statuses.keys.filter({ $0 != term.holder }).min()
         {
             order(on: index, home: home, epoch: epoch)
@@ -166,17 +169,20 @@ struct LeaseWorld {
     /// As a runner does.
     private mutating func step(_ index: Int, _ message: LeaseMessage?) {
         guard var lease = hosts[index].lease else { return }
-        let (now, term) = (clock(index), hosts[index].order.term)
+        let now = clock(index)
+        let term = hosts[index].order.term
         var facts = Lease.Facts(term: term)
         for (name, heard) in hosts[index].heard where time - heard.time < 3_250 {
             facts.living.insert(name)
             if heard.status.record.voters.term == term { facts.ready.insert(name) }
         }
-        (facts.isRunning, facts.off) = (hosts[index].program != nil, hosts[index].off)
+        facts.isRunning = hosts[index].program != nil
+        facts.off = hosts[index].off
         facts.mayChangeVoters = hosts[index].fullUntil <= time
         let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.advance(facts, at: now)
         guard lease.record == hosts[index].disk || hosts[index].fullUntil <= time else { return }
-        (hosts[index].lease, hosts[index].disk) = (lease, lease.record)
+        hosts[index].lease = lease
+        hosts[index].disk = lease.record
         for message in sent { send(message, from: index) }
         if let deadline = lease.deadline {
             // A holder whose order raises the epoch goes on by its former term's lease, until the voters confirm the new one.

@@ -7,13 +7,13 @@ import Testing
 struct LinearizabilityTests {
     typealias History<State: Hashable, Action> = [Linearizability<State, Action>.Operation]
 
-    /// `shared/corpus/linearizability` beside any folder above this file; nil where there is none.
+    /// `shared/corpus/linearizability` beside any directory above this file; nil where there is none.
     private static let corpus: URL? = {
-        var folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        while folder.path != "/" {
-            let corpus = folder.appendingPathComponent("shared/corpus/linearizability")
+        var directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+        while directory.path != "/" {
+            let corpus = directory.appendingPathComponent("shared/corpus/linearizability")
             if FileManager.default.fileExists(atPath: corpus.path) { return corpus }
-            folder.deleteLastPathComponent()
+            directory.deleteLastPathComponent()
         }
         print("SKIPPED: known histories: shared/corpus/linearizability isn't beside the project")
         return nil

@@ -14,7 +14,9 @@ struct RaftZooTests {
         let world: UInt64
 
         init(_ mutant: RaftMutant, _ origin: String? = nil, world: UInt64) {
-            (self.mutant, self.origin, self.world) = (mutant, origin, world)
+            self.mutant = mutant
+            self.origin = origin
+            self.world = world
         }
 
         var testDescription: String { origin.map { "\(mutant), as in \($0)" } ?? "\(mutant)" }

@@ -3,7 +3,7 @@ import ReplicatedState
 import Simulator
 import Testing
 
-/// Jobs are held back here, as if they took for ever: whatever is answered meanwhile hasn't waited for them.
+/// Jobs are held back here, as if they never ended: whatever is answered meanwhile hasn't waited for them.
 @Suite("Large changes of an eventual state, in the background")
 struct LargeChangeTests {
     static let commands: [[String]] = [
@@ -62,7 +62,8 @@ struct LargeChangeTests {
         arguments: commands)
     func othersGoOn(_ words: [String]) {
         let both = replicas(2)
-        let (replica, before) = (both[0], both[0].version)
+        let replica = both[0]
+        let before = both[0].version
         let caller = begin(words, at: replica)
         #expect(replica.ask("PING") == "+PONG\r\n" && replica.ask("INCR", "other") == ":1\r\n")
         #expect(replica.ask("GET", "other") == "$1\r\n1\r\n")
@@ -98,7 +99,8 @@ struct LargeChangeTests {
     func atomicCommand() {
         let replica = replicas(1)[0]
         let caller = begin(["ZREMRANGEBYRANK", "zset", "0", "-2"], at: replica)
-        let (writer, flusher) = (begin(["ZADD", "zset", "-1", "late"], at: replica), replica.connect())
+        let writer = begin(["ZADD", "zset", "-1", "late"], at: replica)
+        let flusher = replica.connect()
         replica.send(
             [["MULTI"], ["ZADD", "zset", "-2", "later"], ["EXEC"]].flatMap(SimulatedReplica.request),
             from: flusher)
@@ -112,11 +114,14 @@ struct LargeChangeTests {
     @Test("another replica's change is seen whole or not at all, and other keys are served at every step")
     func atomicJoin() {
         let both = replicas(2)
-        let (replica, waiter, reader) = (both[1], both[1].connect(), both[1].connect())
+        let replica = both[1]
+        let waiter = both[1].connect()
+        let reader = both[1].connect()
         replica.send("BRPOP", "new", "0", from: waiter)
         _ = both[0].ask("RENAME", "list", "new")
         for (_, message) in both[0].outbox { replica.receive(message, from: both[0].id) }
-        let (other, sizes) = (replica.connect(), [["MULTI"], ["LLEN", "list"], ["LLEN", "new"], ["EXEC"]])
+        let other = replica.connect()
+        let sizes = [["MULTI"], ["LLEN", "list"], ["LLEN", "new"], ["EXEC"]]
         var steps = 0
         while replica.isWorking, steps < 1_000 {
             if !replica.step() { replica.wake() }
@@ -193,7 +198,8 @@ struct LargeChangeTests {
             return lines.first { $0.hasPrefix(name + ":") }.flatMap { Int($0.dropFirst(name.count + 1)) }
                 ?? -1
         }
-        let (keys, store) = (bytes("used_memory_dataset"), bytes("mem_replication_metadata"))
+        let keys = bytes("used_memory_dataset")
+        let store = bytes("mem_replication_metadata")
         #expect(store > 3_000 * 40 && bytes("used_memory") > keys + store)
         _ = replica.ask("CONFIG", "SET", "maxmemory", String(keys + store / 2))
         #expect(replica.ask("SET", "other", "1").hasPrefix("-OOM"))

@@ -1,4 +1,4 @@
-/// The folders of two replicas as mesh 0e2c0e2 left them, the first with a snapshot: what they are to show is in
+/// The directories of two replicas as mesh 0e2c0e2 left them, the first with a snapshot: what they are to show is in
 /// `ReleasedStateTests`. Zeros at a file's end are left out.
 enum ReleasedState {
     static let group = "311830768449085b46ef16c630997776"

@@ -122,7 +122,8 @@ struct ReplicaAbsenceTests {
 
     @Test("where nothing is kept for them, a newcomer isn't sent overwritten values", arguments: [0, 4_000])
     func overwritten(bound: Int) {
-        let (first, newcomer) = (together()[0], SimulatedReplica(4, group: ReplicaLifeTests.group))
+        let first = together()[0]
+        let newcomer = SimulatedReplica(4, group: ReplicaLifeTests.group)
         first.absentLogBytesMaximum = bound
         first.restart()
         first.settle()

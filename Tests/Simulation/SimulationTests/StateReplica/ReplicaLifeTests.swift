@@ -160,7 +160,8 @@ struct ReplicaLifeTests {
 
     @Test("a replica that is met while it reads its log says nothing before, and then all it has")
     func early() {
-        let (one, two) = (replica(1), replica(2))
+        let one = replica(1)
+        let two = replica(2)
         #expect(one.ask("SET", "k", "v") == "+OK\r\n")
         one.restart()
         meet(one, two)
@@ -174,7 +175,8 @@ struct ReplicaLifeTests {
 
     @Test("writes of two replicas meet, and so does what was published")
     func two() {
-        let (one, two) = (replica(1), replica(2))
+        let one = replica(1)
+        let two = replica(2)
         let subscriber = two.connect()
         two.send("SUBSCRIBE", "news", from: subscriber)
         _ = two.takeReplies(subscriber)
@@ -193,7 +195,8 @@ struct ReplicaLifeTests {
 
     @Test("what one replica changes is told to those who listen at the other, once, and to nobody else")
     func events() {
-        let (one, two) = (replica(1), replica(2))
+        let one = replica(1)
+        let two = replica(2)
         meet(one, two)
         let subscribers = [one.connect(), two.connect()]
         for (replica, subscriber) in zip([one, two], subscribers) {
@@ -217,7 +220,8 @@ struct ReplicaLifeTests {
 
     @Test("a list of many thousands is pushed to and taken from at both ends, on both replicas")
     func longList() {
-        let (one, two) = (replica(1), replica(2))
+        let one = replica(1)
+        let two = replica(2)
         meet(one, two)
         var expected: [Int] = []
         for number in 0..<3_000 {
@@ -261,12 +265,15 @@ struct ReplicaLifeTests {
 
     @Test("a replica that won't come back is forgotten on all others, and stays so over restarts")
     func forgotten() {
-        let (one, two, three) = (replica(1), replica(2), replica(3))
+        let one = replica(1)
+        let two = replica(2)
+        let three = replica(3)
         let all = [one, two, three]
         for (a, b) in [(one, two), (two, three), (one, three)] { meet(a, b) }
         for (number, replica) in all.enumerated() { _ = replica.ask("SET", "k\(number)", "v") }
         carry(all, seconds: 2)
-        let (own, name) = (one.name, three.name)
+        let own = one.name
+        let name = three.name
         // From the first moment on.
         one.part(three.id)
         meet(one, three)
@@ -309,7 +316,8 @@ struct ReplicaLifeTests {
 
     @Test("CRDT.REPLICAS and MESH.DIGEST tell who has what, and CRDT.INFO what INFO does")
     func mesh() {
-        let (one, two) = (replica(1), replica(2))
+        let one = replica(1)
+        let two = replica(2)
         _ = one.ask("SET", "a", "1")
         let digest = one.ask("MESH.DIGEST")
         #expect(digest.hasPrefix("$40\r\n") && digest != two.ask("MESH.DIGEST"))
@@ -367,7 +375,10 @@ extension SimulatedReplica {
 extension String {
     fileprivate func components(of part: String) -> Int {
         var (count, rest) = (0, self[...])
-        while rest.hasPrefix(part) { (count, rest) = (count + 1, rest.dropFirst(part.count)) }
+        while rest.hasPrefix(part) {
+            count = count + 1
+            rest = rest.dropFirst(part.count)
+        }
         return count
     }
 }

@@ -14,7 +14,10 @@ struct ReplicaMeetingTests {
         /// A command and its answer, on each of them.
         let found: [(String, String)]
 
-        init(_ steps: String, _ found: (String, String)...) { (self.steps, self.found) = (steps, found) }
+        init(_ steps: String, _ found: (String, String)...) {
+            self.steps = steps
+            self.found = found
+        }
 
         var testDescription: String { steps }
     }
@@ -53,7 +56,7 @@ struct ReplicaMeetingTests {
         Table("a SET k v EX 50; part; a EXPIRE k 20; b APPEND k x; meet", ("GET k", "vx"), ("TTL k", "19")),
         // DEL isn't undone by it.
         Table("a SET k v EX 50; part; b EXPIRE k 90; a DEL k; meet", ("EXISTS k", "0")),
-        // A later SET says how long, or for good; an earlier one doesn't.
+        // A later SET says how long, or permanently; an earlier one doesn't.
         Table("a SET k v; part; a SET k w EX 50; wait 5; b SET k u; meet", ("GET k", "u"), ("TTL k", "-1")),
         Table("a SET k v; part; b SET k u; wait 5; a SET k w EX 50; meet", ("GET k", "w"), ("TTL k", "49")),
         Table(
@@ -132,7 +135,8 @@ struct ReplicaMeetingTests {
     func killed() {
         let stage = ReplicaStage()
         stage.play("part; a INCR k; a PEXPIRE k 1000; b INCR k; wait 2000")
-        let (one, two) = (stage.replicas[0], stage.replicas[1])
+        let one = stage.replicas[0]
+        let two = stage.replicas[1]
         // It dies with the other's deltas in its log, and nothing said of them.
         for effects in 0..<12 {
             one.meet(two.id)

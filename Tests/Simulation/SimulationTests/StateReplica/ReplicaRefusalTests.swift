@@ -21,7 +21,8 @@ struct ReplicaRefusalTests {
     @Test("changes from too far ahead are named in INFO, and once a minute in the log, until they are taken")
     func ahead() {
         let replicas = pair()
-        let (one, other) = (replicas[0], replicas[1])
+        let one = replicas[0]
+        let other = replicas[1]
         replicas.carryMessages(seconds: 3)
         other.now.wall = other.now.wall + .seconds(3600)
         #expect(other.ask("SET", "far", "1") == "+OK\r\n")
@@ -61,7 +62,8 @@ struct ReplicaRefusalTests {
     @Test("a replica that was forgotten learns of it, in its log and in INFO")
     func forgotten() {
         let replicas = pair()
-        let (one, other) = (replicas[0], replicas[1])
+        let one = replicas[0]
+        let other = replicas[1]
         replicas.carryMessages(seconds: 3)
         let name = fact("crdt_replica", of: other)
         one.part(other.id)

@@ -10,7 +10,8 @@ struct ReplicaScenarioTests {
         let scenario: ReplicaScenario
 
         init(_ name: String, _ scenario: ReplicaScenario) {
-            (testDescription, self.scenario) = (name, scenario)
+            testDescription = name
+            self.scenario = scenario
         }
     }
 
@@ -82,13 +83,13 @@ struct ReplicaScenarioTests {
     }
 
     private static func scenario(
-        _ fsync: [ReplicaScenario.Fsync], late: UInt64 = 0, every span: UInt64 = 400,
+        _ fsync: [ReplicaScenario.Fsync], late: UInt64 = 0, every duration: UInt64 = 400,
         until end: UInt64 = 20_000,
         lasts: UInt64? = nil, _ faults: [ReplicaScenario.Timed]
     ) -> ReplicaScenario {
         ReplicaScenario(
             machines: fsync.map { .init($0) }, late: late, milliseconds: lasts ?? end + 2_000,
-            steps: writes(fsync.count, every: span, until: end) + faults)
+            steps: writes(fsync.count, every: duration, until: end) + faults)
     }
 
     private static let known: [Named] = [
@@ -163,7 +164,8 @@ struct ReplicaScenarioTests {
             "everything comes late, twice and out of order",
             {
                 var slow = scenario([.always, .always, .always], late: 300, [])
-                (slow.lost, slow.doubled) = (200, 200)
+                slow.lost = 200
+                slow.doubled = 200
                 return slow
             }()),
     ]

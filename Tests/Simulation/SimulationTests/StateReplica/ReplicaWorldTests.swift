@@ -11,7 +11,8 @@ struct ReplicaWorldTests {
     @Test("no seed loses what was acknowledged, or leaves replicas that differ")
     func seeds() {
         var counts = ReplicaWorld.Counts()
-        var (simulated, healing) = (0.0, 0.0)
+        var simulated = 0.0
+        var healing = 0.0
         let clock = ContinuousClock()
         let begun = clock.now
         for seed in Self.seeds {

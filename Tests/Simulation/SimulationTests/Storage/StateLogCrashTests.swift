@@ -147,7 +147,8 @@ struct StateLogCrashTests {
         log.append([1])
         log.flush()
         log.settle()
-        let (failure, files) = (DiskFailure(kind, detail: "read(log): refused"), log.disk.files)
+        let failure = DiskFailure(kind, detail: "read(log): refused")
+        let files = log.disk.files
         log.disk.readFailure = failure
         log.restart()
         log.settle()

@@ -28,7 +28,7 @@ struct StateLogTests {
         }
     }
 
-    @Test("a new folder is a new state, which is clean after it was closed in order")
+    @Test("a new directory is a new state, which is clean after it was closed in order")
     func cleanShutdown() throws {
         var log = Self.opened()
         #expect(log.opening == StateLogOpening(isNew: true, isClean: false, last: 0, tornBytes: 0))
@@ -184,7 +184,7 @@ struct StateLogTests {
         #expect(effects.contains(.snapshotRoom) && isTakenThen)
     }
 
-    @Test("a folder of another group is refused")
+    @Test("a directory of another group is refused")
     func foreignGroup() {
         var log = Self.opened()
         write(1, &log)

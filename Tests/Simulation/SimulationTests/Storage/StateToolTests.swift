@@ -60,7 +60,7 @@ struct StateToolTests {
         }
     }
 
-    @Test("an export holds the chunks and the records, and is imported into an empty folder")
+    @Test("an export holds the chunks and the records, and is imported into an empty directory")
     func roundTrip() throws {
         var writer = StateExportWriter(group: StateLogTests.group)
         writer.append(chunk: [1, 2, 3])

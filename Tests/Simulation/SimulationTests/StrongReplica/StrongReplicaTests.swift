@@ -24,8 +24,8 @@ struct StrongReplicaTests {
         }
     }
 
-    @Test("a replica whose folder was copied refuses its clients, and names the command that mends it")
-    func copiedFolder() throws {
+    @Test("a replica whose directory was copied refuses its clients, and names the command that mends it")
+    func copiedDirectory() throws {
         var time = MonotonicTime(nanoseconds: 1_000_000_000)
         let first = SimulatedStrong(0, voters: 3, isWitness: false)
         first.start(at: time)
@@ -33,12 +33,13 @@ struct StrongReplicaTests {
         first.send([["SET", "key", "value"]], from: first.connect(at: time)!, at: time)
         settle(first, &time)
 
-        // Under the name that a copied folder gets.
+        // Under the name that a copied directory gets.
         let copy = SimulatedStrong(1, voters: 3, isWitness: false)
         copy.disk = first.disk
         copy.start(at: time)
         settle(copy, &time)
-        let (early, late) = (copy.connect(at: time)!, copy.connect(at: time)!)
+        let early = copy.connect(at: time)!
+        let late = copy.connect(at: time)!
         copy.send([["GET", "key"], ["SET", "key", "other"]], from: early, at: time)
         wait(5, copy, &time)
         #expect(copy.trouble?.kind == .copied && copy.replies[early] == nil)
@@ -87,7 +88,8 @@ struct StrongReplicaTests {
         let replica = SimulatedStrong(0, voters: 3, isWitness: false)
         replica.start(at: time)
         settle(replica, &time)
-        let (reader, writer) = (replica.connect(at: time)!, replica.connect(at: time)!)
+        let reader = replica.connect(at: time)!
+        let writer = replica.connect(at: time)!
         let read = ["XREAD", "BLOCK", "100", "STREAMS", "stream", "$"]
         replica.send([read, ["GET", "key"]], from: reader, at: time)
         settle(replica, &time)

@@ -8,7 +8,9 @@ struct StrongSummaryTests {
     /// Three replicas with the keys of `LargeChangeTests`.
     private func filled() -> StrongWorld {
         var scenario = StrongScenario(seed: 3)
-        (scenario.replicas, scenario.hasWitness, scenario.steps) = (3, false, [])
+        scenario.replicas = 3
+        scenario.hasWitness = false
+        scenario.steps = []
         let world = StrongWorld(scenario)
         world.isQuiet = true
         world.run(until: world.after(2_000))
@@ -19,7 +21,8 @@ struct StrongSummaryTests {
 
     /// The bytes that the replicas send each other for a command, which must leave them equal.
     private func bytes(of words: [String], in world: StrongWorld) -> Int {
-        let (before, digest) = (world.bytesCarried, world.replicas[0].digest)
+        let before = world.bytesCarried
+        let digest = world.replicas[0].digest
         #expect(world.ask(1, [words], events: 100_000) != nil)
         world.run(until: world.after(50))
         #expect(world.replicas[0].digest != digest && Set(world.replicas.map(\.digest)).count == 1)

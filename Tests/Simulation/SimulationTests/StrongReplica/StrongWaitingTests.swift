@@ -12,7 +12,9 @@ struct StrongWaitingTests {
         let id: ClientID
 
         init(_ world: StrongWorld, _ index: Int) {
-            (self.world, self.index, id) = (world, index, world.replicas[index].connect(at: world.now)!)
+            self.world = world
+            self.index = index
+            id = world.replicas[index].connect(at: world.now)!
         }
 
         /// Sends a pipeline, and takes the first thing that comes back within a moment.
@@ -38,7 +40,9 @@ struct StrongWaitingTests {
 
     @Test("an element that a client waits for is gone once its push is answered", arguments: 0..<3)
     func served(at index: Int) {
-        let (first, second, pusher) = (Client(world, index), Client(world, index), Client(world, index))
+        let first = Client(world, index)
+        let second = Client(world, index)
+        let pusher = Client(world, index)
         first.ask("BLMOVE a b LEFT LEFT 0")
         second.ask("BLMOVE b c LEFT LEFT 0")
         #expect(pusher.ask("RPUSH a x") == ":1")
@@ -50,7 +54,9 @@ struct StrongWaitingTests {
 
     @Test("a woken client that hangs up holds nobody up", arguments: 0..<3)
     func hungUp(at index: Int) {
-        let (first, second, pusher) = (Client(world, index), Client(world, index), Client(world, index))
+        let first = Client(world, index)
+        let second = Client(world, index)
+        let pusher = Client(world, index)
         for delay in 0..<UInt64(8) {
             let gone = Client(world, index)
             gone.ask("BLPOP a 0")
@@ -66,7 +72,8 @@ struct StrongWaitingTests {
 
     @Test("consumers at all replicas get each entry once, and hear when the group is gone", arguments: 0..<3)
     func consumers(at index: Int) {
-        let (writer, readers) = (Client(world, index), (0..<3).map { Client(world, $0) })
+        let writer = Client(world, index)
+        let readers = (0..<3).map { Client(world, $0) }
         #expect(writer.ask("XGROUP CREATE s g $ MKSTREAM") == "+OK")
         for reader in readers { reader.ask("XREADGROUP GROUP g c\(reader.index) BLOCK 0 STREAMS s >") }
         // Waiting adds nothing to the log.

@@ -30,7 +30,9 @@ struct StrongWorldTests {
     /// Replicas without any clients of their own, two seconds after their start.
     func calm(_ replicas: Int = 3) -> StrongWorld {
         var scenario = StrongScenario(seed: 3)
-        (scenario.replicas, scenario.hasWitness, scenario.steps) = (replicas, false, [])
+        scenario.replicas = replicas
+        scenario.hasWitness = false
+        scenario.steps = []
         let world = StrongWorld(scenario)
         world.isQuiet = true
         world.run(until: world.after(2_000))
@@ -68,7 +70,7 @@ struct StrongWorldTests {
         arguments: [nil, 0, 1, 2] as [Int?])
     func largeValues(_ old: Int?) throws {
         let world = calm()
-        // A session begins with each greeting.
+        // A session begins with each hello.
         if let old {
             world.oldReplicas = [old]
             for index in 0..<3 where index != old { world.part(old, index) }

@@ -29,8 +29,8 @@ struct MeetingMalice {
     /// What goes out in place of a message, and how much later.
     mutating func words(
         for message: NodeMessage, isOwn: Bool
-    ) -> [(message: NodeMessage, later: MonotonicTime.Span)] {
-        let genuine = (message: message, later: MonotonicTime.Span.seconds(0))
+    ) -> [(message: NodeMessage, later: MonotonicTime.Duration)] {
+        let genuine = (message: message, later: MonotonicTime.Duration.seconds(0))
         guard conduct != .honest, !isOwn else { return [genuine] }
         switch message {
         case .certificate, .announcement, .tombstone: break
@@ -50,15 +50,15 @@ struct MeetingMalice {
             return [genuine, (said[count &* 31 % said.count], .seconds(5))]
         case .forges:
             return [(MeetingMalice.forged(message, count), .seconds(0))]
-                + strange.map { ($0, MonotonicTime.Span.seconds(0)) }
+                + strange.map { ($0, MonotonicTime.Duration.seconds(0)) }
         }
     }
 
     /// With another byte at some place.
-    private static func forged(_ message: NodeMessage, _ place: Int) -> NodeMessage {
+    private static func forged(_ message: NodeMessage, _ index: Int) -> NodeMessage {
         func change(_ bytes: [UInt8]) -> [UInt8] {
             var bytes = bytes
-            if !bytes.isEmpty { bytes[place &* 7_919 % bytes.count] ^= 1 }
+            if !bytes.isEmpty { bytes[index &* 7_919 % bytes.count] ^= 1 }
             return bytes
         }
         return switch message {
@@ -73,8 +73,8 @@ struct MeetingMalice {
 extension MeetingNode {
     func speaksOfItself(_ message: NodeMessage) -> Bool {
         switch message {
-        case .announcement(let bytes, _): bytes == greeting?.announcement
-        case .certificate(let leaf, _): leaf == greeting?.leaf
+        case .announcement(let bytes, _): bytes == lanAnnouncement?.announcement
+        case .certificate(let leaf, _): leaf == lanAnnouncement?.leaf
         default: false
         }
     }
@@ -86,11 +86,11 @@ extension MeetingWorld {
         nodes[index].malice.conduct = conduct
         guard conduct == .forges else { return }
         // The same topic, as if its key were known there, and the same name of a host.
-        var strangers = MeetingDomain(random: &random, at: Self.start)
-        let credential = strangers.credential(.workload(name), on: nodes[index].name, &random)
+        var outsiders = MeetingDomain(random: &random, at: Self.start)
+        let credential = outsiders.credential(.workload(name), on: nodes[index].name, &random)
         let announcement = Announcement(
             topic: domain.topic(name), certificate: credential.certificate, incarnation: 1, sequence: 1,
-            timeToLive: Limits.announcementLife, endpoints: [nodes[index].place], versions: 1...1)
+            timeToLive: Limits.announcementLife, endpoints: [nodes[index].endpoint], versions: 1...1)
         nodes[index].malice.strange = [
             .certificate(leaf: credential.certificate.encoded, issuer: credential.chain[0].encoded),
             .announcement(try! announcement.signed(by: credential.signingKey)),

@@ -50,12 +50,14 @@ struct MeetingDomain {
         _ subject: SPIFFEIdentity.Subject, on host: String, _ random: inout SeededRandom
     ) -> Credential {
         let issuer = issuer(host, &random)
-        let (staticKey, key) = (
-            X25519KeyPair(secret: random.bytes(32)), SigningKeyPair(seed: random.bytes(32))
-        )
+        let staticKey = X25519KeyPair(secret: random.bytes(32))
+        let key = SigningKeyPair(seed: random.bytes(32))
         var kind = CertificateContents.Kind.host
         var topics = [TopicName.hosts]
-        if case .workload(let name) = subject { (kind, topics) = (.leaf, [TopicName.service(name)]) }
+        if case .workload(let name) = subject {
+            kind = .leaf
+            topics = [TopicName.service(name)]
+        }
         var contents = contents(kind, subject, key)
         contents.instance = InstanceID(random.bytes(16))
         contents.staticKey = staticKey.publicKey

@@ -1,4 +1,4 @@
-// One history of hosts that meet, by a seed: addresses change, ways are cut, nodes crash and begin anew, while workloads
+// One history of hosts that meet, by a seed: addresses change, ways are cut, nodes crash and begin again, while workloads
 // come, go and look for each other; then all of that ends.
 
 import Identity
@@ -17,9 +17,9 @@ package struct MeetingHistory {
         world.run(for: .milliseconds(random.next() % 20_000))
         for _ in 0..<(6 + random.next() % 10) {
             disturb(names, &random)
-            let span = random.next() % (random.chance(perMille: 200) ? 200_000 : 8_000)
-            steps.append("\(span) ms")
-            world.run(for: .milliseconds(span))
+            let duration = random.next() % (random.chance(perMille: 200) ? 200_000 : 8_000)
+            steps.append("\(duration) ms")
+            world.run(for: .milliseconds(duration))
         }
         world.cut(world.nodes.map { _ in 0 })
         for index in world.nodes.indices { world.start(index) }
@@ -63,10 +63,10 @@ package struct MeetingHistory {
 
     /// Lets time pass until all is well.
     ///
-    /// - Returns: after how long; nil where that takes longer than `patience`.
-    package mutating func heal(within patience: MonotonicTime.Span) -> MonotonicTime.Span? {
+    /// - Returns: after how long; nil where that takes longer than `timeout`.
+    package mutating func heal(within timeout: MonotonicTime.Duration) -> MonotonicTime.Duration? {
         let begin = world.now
-        while world.now - begin < patience {
+        while world.now - begin < timeout {
             if world.shortcomings.isEmpty { return world.now - begin }
             world.run(for: .seconds(1))
         }

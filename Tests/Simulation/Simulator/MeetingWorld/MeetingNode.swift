@@ -40,7 +40,7 @@ package struct MeetingNode {
     /// Hosts that it misses, as it says them.
     var missed: [UInt8] = []
     /// What it says on the local network.
-    var greeting: LANAnnouncement?
+    var lanAnnouncement: LANAnnouncement?
     /// By the connection's number here, its place among the world's.
     var links: [TopicTable.Neighbour: Int] = [:]
     var workloads: [Workload] = []
@@ -49,7 +49,7 @@ package struct MeetingNode {
     var malice = MeetingMalice()
     /// With headers, acknowledgements, and the signs of life that are due where nothing else is said.
     package internal(set) var sentBytes = 0
-    private var lastWords: [TopicTable.Neighbour: MonotonicTime] = [:]
+    private var lastOutput: [TopicTable.Neighbour: MonotonicTime] = [:]
     /// Messages, by their sort.
     package internal(set) var sent: [String: Int] = [:]
     /// Neighbours that it has replaced for their faults.
@@ -67,12 +67,12 @@ package struct MeetingNode {
 
     /// Says what has been due on this connection since the last word there, and acknowledges as much of the other end's.
     mutating func showLife(on link: TopicTable.Neighbour, until now: MonotonicTime) {
-        let silence = now - (lastWords.updateValue(now, forKey: link) ?? now)
-        let signs = Int(silence.nanoseconds / Limits.pingSpan.nanoseconds)
+        let silence = now - (lastOutput.updateValue(now, forKey: link) ?? now)
+        let signs = Int(silence.nanoseconds / Limits.pingDuration.nanoseconds)
         sentBytes += signs * (MeetingNode.packetBytes + MeetingNode.acknowledgementBytes)
     }
 
-    var place: Endpoint { Endpoint(address, 7400) }
+    var endpoint: Endpoint { Endpoint(address, 7400) }
     package var linkCount: Int { links.count }
 
     init(_ name: String, at address: IPAddress, seeds: [String]) {
@@ -103,7 +103,7 @@ extension NodeMessage {
         case .certificate: "certificate"
         case .tombstone: "tombstone"
         case .policy: "policy"
-        case .news(let message): NodeMessage.gossipSort(message)
+        case .overlay(let message): NodeMessage.gossipSort(message)
         default: "other"
         }
     }

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Each host runs the product's Neighbourhood and TopicTable; this world is their shell: it dials, carries messages and
-//   greetings, and looks at addresses every few seconds. A connection keeps its order. Across a cut, or by an address
+//   LAN announcements, and looks at addresses every few seconds. A connection keeps its order. Across a cut, or by an address
 //   that its host no longer has, nothing arrives; after 45 s without a word both ends give it up.
 
 import Identity
@@ -20,7 +20,7 @@ package struct MeetingWorld {
         case fail(Int, run: Int, address: String)
         case word(Int, fromFirst: Bool, NodeMessage)
         case silence(Int)
-        case greeting(Int, run: Int, LANAnnouncement)
+        case lanAnnouncement(Int, run: Int, LANAnnouncement)
         case silent(Int, run: Int, host: String)
     }
 
@@ -36,7 +36,7 @@ package struct MeetingWorld {
 
     private struct Connection {
         let ends: [End]
-        let delay: MonotonicTime.Span
+        let delay: MonotonicTime.Duration
         var isOpen = true
         /// Said, and not arrived: the way is cut.
         var waiting: [(fromFirst: Bool, NodeMessage)] = []
@@ -47,7 +47,7 @@ package struct MeetingWorld {
     package internal(set) var nodes: [MeetingNode]
     package private(set) var dials = 0
     /// Whether the network passes multicast on.
-    package var passesGreetings = true
+    package var passesMulticast = true
     var random: SeededRandom
     private(set) var domain: MeetingDomain
     private var connections: [Connection] = []
@@ -66,7 +66,7 @@ package struct MeetingWorld {
         nodes = []
         for number in 0..<count {
             lastAddress += 1
-            let seeds = number == 0 ? [] : ["\(nodes[0].place)"]
+            let seeds = number == 0 ? [] : ["\(nodes[0].endpoint)"]
             nodes.append(MeetingNode("h\(number)", at: IPAddress(v4: lastAddress), seeds: seeds))
         }
         for index in nodes.indices { start(index) }
@@ -82,7 +82,8 @@ package struct MeetingWorld {
         nodes[index].table = TopicTable(ownUserID: 0)
         nodes[index].neighbourhood = Neighbourhood()
         nodes[index].credential = domain.credential(.host(old.name), on: old.name, &random)
-        (nodes[index].sequence, nodes[index].topics) = (0, HostTopics())
+        nodes[index].sequence = 0
+        nodes[index].topics = HostTopics()
         hand(.trust(domain.bundle, domain.discoveryKey), to: index)
         hand(.saved((try? SavedMemory.list(old.savedMemories).memories) ?? []), to: index)
         if let saved = old.savedHosts { hand(.savedHosts(saved), to: index) }
@@ -144,9 +145,9 @@ package struct MeetingWorld {
         }
     }
 
-    package mutating func end(workload place: Int, on index: Int) {
-        guard nodes[index].isAlive, nodes[index].workloads.indices.contains(place) else { return }
-        let workload = nodes[index].workloads.remove(at: place)
+    package mutating func end(workload position: Int, on index: Int) {
+        guard nodes[index].isAlive, nodes[index].workloads.indices.contains(position) else { return }
+        let workload = nodes[index].workloads.remove(at: position)
         hand(.disconnected(workload.client), to: index)
         hand(.processEnded(workload.client), to: index)
     }
@@ -160,8 +161,8 @@ package struct MeetingWorld {
 
     // MARK: Time
 
-    package mutating func run(for span: MonotonicTime.Span) {
-        let end = now + span
+    package mutating func run(for duration: MonotonicTime.Duration) {
+        let end = now + duration
         while true {
             var due: (time: MonotonicTime, node: Int?)? = events.next.map { ($0, nil) }
             for index in nodes.indices where nodes[index].isAlive {
@@ -193,21 +194,22 @@ package struct MeetingWorld {
             let node = nodes[index]
             know(index)
             follow(
-                nodes[index].neighbourhood.stand(at: [node.address], called: [node.place], at: now), index)
-            if node.table.hosts(at: time).first(where: \.isOwn).map({ $0.endpoints != [node.place] }) ?? false
+                nodes[index].neighbourhood.stand(at: [node.address], called: [node.endpoint], at: now), index)
+            if node.table.hosts(at: time).first(where: \.isOwn).map({ $0.endpoints != [node.endpoint] })
+                ?? false
             {
                 announce(index)
-                greet(index)
+                announceOnLAN(index)
             }
             events.add(event, at: now + .seconds(3))
         case .announce(let index, let run):
             guard isCurrent(index, run) else { return }
             announce(index)
-            greet(index)
+            announceOnLAN(index)
             events.add(event, at: now + Limits.announcementRenewal)
         case .renew(let index, let run):
             guard isCurrent(index, run) else { return }
-            for place in nodes[index].workloads.indices { register(index, place) }
+            for position in nodes[index].workloads.indices { register(index, position) }
             events.add(event, at: now + Limits.announcementRenewal)
         case .arrive(let index, let run, let address): arrive(index, run, address)
         case .fail(let index, let run, let address):
@@ -222,9 +224,9 @@ package struct MeetingWorld {
             nodes[end.node].sentBytes += MeetingNode.acknowledgementBytes
             hand(.neighbourSaid(end.link, message), to: end.node)
         case .silence(let place):
-            if let since = connections[place].silence, since + Limits.silenceSpan <= now { close(place) }
-        case .greeting(let index, let run, let greeting):
-            if isCurrent(index, run) { hand(.greeted(greeting), to: index) }
+            if let since = connections[place].silence, since + Limits.silenceTimeout <= now { close(place) }
+        case .lanAnnouncement(let index, let run, let lanAnnouncement):
+            if isCurrent(index, run) { hand(.discovered(lanAnnouncement), to: index) }
         case .silent(let index, let run, let host):
             if isCurrent(index, run) { hand(.hostIsSilent(host), to: index) }
         }
@@ -233,43 +235,43 @@ package struct MeetingWorld {
     // MARK: Connections
 
     /// Whether what is said on it arrives.
-    private func isWhole(_ place: Int) -> Bool {
-        let ends = connections[place].ends
+    private func isWhole(_ index: Int) -> Bool {
+        let ends = connections[index].ends
         return nodes[ends[0].node].side == nodes[ends[1].node].side
             && ends.allSatisfy { nodes[$0.node].address == $0.address }
     }
 
     /// After something has moved: connections fall silent, or go on with what has waited.
     private mutating func noticeSilence() {
-        for place in connections.indices where connections[place].isOpen {
-            let isHalf = connections[place].ends.contains { nodes[$0.node].links[$0.link] == nil }
-            if isWhole(place), isHalf {
-                close(place)
-            } else if isWhole(place) {
-                connections[place].silence = nil
-                let waiting = connections[place].waiting
-                connections[place].waiting = []
-                for word in waiting { events.add(.word(place, fromFirst: word.fromFirst, word.1), at: now) }
-            } else if connections[place].silence == nil {
-                connections[place].silence = now
-                events.add(.silence(place), at: now + Limits.silenceSpan)
+        for index in connections.indices where connections[index].isOpen {
+            let isHalf = connections[index].ends.contains { nodes[$0.node].links[$0.link] == nil }
+            if isWhole(index), isHalf {
+                close(index)
+            } else if isWhole(index) {
+                connections[index].silence = nil
+                let waiting = connections[index].waiting
+                connections[index].waiting = []
+                for word in waiting { events.add(.word(index, fromFirst: word.fromFirst, word.1), at: now) }
+            } else if connections[index].silence == nil {
+                connections[index].silence = now
+                events.add(.silence(index), at: now + Limits.silenceTimeout)
             }
         }
     }
 
-    private mutating func delay() -> MonotonicTime.Span {
+    private mutating func delay() -> MonotonicTime.Duration {
         .init(nanoseconds: 200_000 + random.next() % 20_000_000)
     }
 
     private mutating func arrive(_ index: Int, _ run: Int, _ address: String) {
         guard isCurrent(index, run) else { return }
         let callee = nodes.indices.first {
-            "\(nodes[$0].place)" == address && nodes[$0].side == nodes[index].side
+            "\(nodes[$0].endpoint)" == address && nodes[$0].side == nodes[index].side
         }
         guard let callee, nodes[callee].isAlive, callee != index else {
             // Refused by a host, or by nobody.
-            let span = callee == nil ? MonotonicTime.Span.seconds(3) : .milliseconds(1)
-            return events.add(.fail(index, run: run, address: address), at: now + span)
+            let duration = callee == nil ? MonotonicTime.Duration.seconds(3) : .milliseconds(1)
+            return events.add(.fail(index, run: run, address: address), at: now + duration)
         }
         let ends = [(index, address as String?), (callee, nil)].map { node, dialled in
             lastNumber += 1
@@ -284,17 +286,17 @@ package struct MeetingWorld {
         }
     }
 
-    private mutating func meet(_ end: End, _ host: String, _ place: Int) {
+    private mutating func meet(_ end: End, _ host: String, _ position: Int) {
         let index = end.node
         if let dialled = end.dialled, !nodes[index].neighbourhood.isWanted(dialled) {
-            connections[place].isOpen = false
+            connections[position].isOpen = false
             return leave(end)
         }
         if nodes[index].neighbourhood.avoids(host, at: now) {
-            close(place)
+            close(position)
             return leave(end)
         }
-        nodes[index].links[end.link] = place
+        nodes[index].links[end.link] = position
         follow(
             nodes[index].neighbourhood.met(end.link, host, at: end.dialled, from: end.address, at: now), index
         )
@@ -307,19 +309,19 @@ package struct MeetingWorld {
         nodes.first { $0.name == host }!.credential.certificate.issuerKeyID
     }
 
-    private mutating func close(_ place: Int) {
-        guard connections[place].isOpen else { return }
-        connections[place].isOpen = false
-        for end in connections[place].ends { part(end, from: place) }
+    private mutating func close(_ index: Int) {
+        guard connections[index].isOpen else { return }
+        connections[index].isOpen = false
+        for end in connections[index].ends { part(end, from: index) }
     }
 
     /// One end is closed. The other hears of it only where the way is whole.
-    private mutating func part(_ end: End, from place: Int) {
+    private mutating func part(_ end: End, from position: Int) {
         let index = end.node
         guard isCurrent(index, end.run), nodes[index].links.removeValue(forKey: end.link) != nil else {
             return
         }
-        let other = connections[place].ends.first { $0.link != end.link }!
+        let other = connections[position].ends.first { $0.link != end.link }!
         let host = nodes[other.node].name
         hand(.neighbourLeft(end.link), to: index)
         hand(.hostIsLinked(host, issuerKeyID: keyID(of: host), false), to: index)
@@ -353,7 +355,7 @@ package struct MeetingWorld {
                 } else if let end = connections[place].ends.first(where: { $0.link == link }) {
                     part(end, from: place)
                 }
-            case .greet: greet(index)
+            case .announceOnLAN: announceOnLAN(index)
             case .tell: break
             }
         }
@@ -366,33 +368,35 @@ package struct MeetingWorld {
 
     private mutating func announce(_ index: Int) {
         nodes[index].sequence += 1
-        let (node, credential) = (nodes[index], nodes[index].credential!)
+        let node = nodes[index]
+        let credential = nodes[index].credential!
         var announcement = Announcement(
             topic: TopicID(name: TopicName.hosts, key: domain.discoveryKey),
             certificate: credential.certificate, incarnation: 1, sequence: node.sequence,
-            timeToLive: Limits.announcementLife, endpoints: [node.place], versions: 1...1)
+            timeToLive: Limits.announcementLife, endpoints: [node.endpoint], versions: 1...1)
         announcement.extensions[HostTopics.key] = node.topics.bytes
         announcement.extensions[KnownHost.missedKey] = node.missed.isEmpty ? nil : node.missed
         let chain = CertificateChain(leaf: credential.certificate, issuer: credential.chain[0])
         let bytes = try! announcement.signed(by: credential.signingKey)
-        nodes[index].greeting = LANAnnouncement(announcement: bytes, chain: chain)
+        nodes[index].lanAnnouncement = LANAnnouncement(announcement: bytes, chain: chain)
         hand(.announceHost(bytes, chain), to: index)
     }
 
-    private mutating func greet(_ index: Int) {
-        guard passesGreetings, let greeting = nodes[index].greeting else { return }
+    private mutating func announceOnLAN(_ index: Int) {
+        guard passesMulticast, let lanAnnouncement = nodes[index].lanAnnouncement else { return }
         for other in nodes.indices where other != index && nodes[other].side == nodes[index].side {
-            events.add(.greeting(other, run: nodes[other].run, greeting), at: now + delay())
+            events.add(.lanAnnouncement(other, run: nodes[other].run, lanAnnouncement), at: now + delay())
         }
     }
 
-    private mutating func register(_ index: Int, _ place: Int) {
-        nodes[index].workloads[place].sequence += 1
-        let workload = nodes[index].workloads[place]
+    private mutating func register(_ index: Int, _ position: Int) {
+        nodes[index].workloads[position].sequence += 1
+        let workload = nodes[index].workloads[position]
         let credential = workload.credential
         let announcement = Announcement(
             topic: domain.topic(workload.name), certificate: credential.certificate, incarnation: 1,
-            sequence: workload.sequence, timeToLive: Limits.announcementLife, endpoints: [nodes[index].place],
+            sequence: workload.sequence, timeToLive: Limits.announcementLife,
+            endpoints: [nodes[index].endpoint],
             versions: 1...1)
         let tombstone = Tombstone(
             certificate: credential.certificate, incarnation: 1, sequence: workload.sequence)
@@ -400,7 +404,7 @@ package struct MeetingWorld {
         let registration = NodeRegistration(
             announcements: [try! announcement.signed(by: credential.signingKey)],
             leaf: credential.certificate.encoded, issuer: credential.chain[0].encoded,
-            tombstone: tombstone.signed(by: credential.signingKey), instanceFolder: "/run/instance",
+            tombstone: tombstone.signed(by: credential.signingKey), instanceDirectory: "/run/instance",
             launcherProcessID: 1)
         hand(.message(workload.client, .register(registration)), to: index)
     }
@@ -432,9 +436,9 @@ package struct MeetingWorld {
     }
 
     /// Whether anybody there takes a connection.
-    private mutating func seek(_ host: String, at places: [Endpoint], _ index: Int) {
+    private mutating func seek(_ host: String, at endpoints: [Endpoint], _ index: Int) {
         let isThere = nodes.contains {
-            $0.isAlive && $0.side == nodes[index].side && places.contains($0.place)
+            $0.isAlive && $0.side == nodes[index].side && endpoints.contains($0.endpoint)
         }
         if !isThere { events.add(.silent(index, run: nodes[index].run, host: host), at: now + .seconds(3)) }
     }

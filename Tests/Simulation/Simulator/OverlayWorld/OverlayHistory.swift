@@ -2,7 +2,7 @@
 
 import Primitives
 
-/// How soon a piece of news was where, and what that cost each node.
+/// How soon an update was where, and what that cost each node.
 package struct OverlayFigures {
     /// Of the honest nodes that live, in percent, by tenths of a second.
     package var reach: [Double] = []
@@ -62,12 +62,12 @@ extension OverlayWorld {
     }
 
     /// Nodes find each other, and their links become a tree.
-    package mutating func form(seconds: Int = 20, news: Int = 20) {
+    package mutating func form(seconds: Int = 20, updates: Int = 20) {
         run(milliseconds: UInt32(seconds) * 1_000)
-        tell(news, every: 500)
+        tell(updates, every: 500)
     }
 
-    /// So many pieces of news, one after the other, of any honest nodes.
+    /// So many updates, one after the other, of any honest nodes.
     @discardableResult
     package mutating func tell(_ count: Int, every milliseconds: UInt32, then rest: UInt32 = 0)
         -> OverlayFigures
@@ -101,7 +101,9 @@ extension OverlayWorld {
     /// Counts what is sent and received from now on.
     package mutating func reset() {
         for index in nodes.indices {
-            (nodes[index].sentBytes, nodes[index].receivedBytes, nodes[index].sentMessages) = (0, 0, 0)
+            nodes[index].sentBytes = 0
+            nodes[index].receivedBytes = 0
+            nodes[index].sentMessages = 0
         }
     }
 

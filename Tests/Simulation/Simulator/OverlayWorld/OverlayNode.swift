@@ -3,7 +3,7 @@
 import Overlay
 import Primitives
 
-/// Which news a node of this world holds, and what it cost it.
+/// Which updates a node of this world holds, and what it cost it.
 package struct OverlayNode {
     package enum Release: UInt8 {
         /// Tells all neighbours everything at once, and knows nothing of digests.
@@ -85,7 +85,7 @@ package struct OverlaySettings {
     /// In a second domain, on the same network.
     package var othersPerMille: UInt64 = 0
     package var subjects = 8
-    /// Of a piece of news on the wire, with what is around it.
+    /// Of an update on the wire, with what is around it.
     package var itemBytes = 700
 
     package init(nodes: Int) { self.nodes = nodes }

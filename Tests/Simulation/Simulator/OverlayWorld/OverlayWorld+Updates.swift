@@ -30,12 +30,12 @@ extension OverlayWorld {
         guard isOpen(from, to) else { return }
         let place = Int(to)
         nodes[place].receivedBytes += UInt32(settings.itemBytes)
-        let news = items[item]
-        guard news.isGenuine, news.domain == nodes[place].domain else {
+        let updates = items[item]
+        guard updates.isGenuine, updates.domain == nodes[place].domain else {
             return act(to) { $0.gossip.refused(from: UInt64(from), at: $1, effects: &$2) }
         }
-        let known = nodes[place].held[news.subject]
-        guard known == 0 || items[Int(known - 1)].order < news.order else {
+        let known = nodes[place].held[updates.subject]
+        guard known == 0 || items[Int(known - 1)].order < updates.order else {
             return act(to) { $0.gossip.repeated(Self.id(of: item), from: UInt64(from), effects: &$2) }
         }
         learn(item, from: from, at: to)
@@ -43,11 +43,12 @@ extension OverlayWorld {
 
     /// Verified, and new to this node.
     private mutating func learn(_ item: Int, from sender: UInt32?, at index: UInt32) {
-        let (place, news) = (Int(index), items[item])
+        let place = Int(index)
+        let updates = items[item]
         if nodes[place].isHonest {
-            items[item].arrivals[min(Int(now - news.begin) / 100, OverlayItem.tenths - 1)] += 1
+            items[item].arrivals[min(Int(now - updates.begin) / 100, OverlayItem.tenths - 1)] += 1
         }
-        nodes[place].held[news.subject] = UInt32(item + 1)
+        nodes[place].held[updates.subject] = UInt32(item + 1)
         switch nodes[place].conduct {
         case .withholds where sender != nil:
             // It says to all that it has it.
@@ -55,8 +56,8 @@ extension OverlayWorld {
                 say(.have([Self.id(of: item)]), from: index, to: UInt32(other))
             }
             return
-        case .replays: replay(news.subject, from: index)
-        case .forges: forge(news.subject, from: index)
+        case .replays: replay(updates.subject, from: index)
+        case .forges: forge(updates.subject, from: index)
         case .withholds, .delays, .honest: break
         }
         for other in nodes[place].plain where other != sender { send(item, from: index, to: other) }

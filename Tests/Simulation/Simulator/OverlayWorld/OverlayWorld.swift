@@ -1,4 +1,4 @@
-// Up to a million nodes of a domain that hear of news from each other, on virtual time.
+// Up to a million nodes of a domain that hear of updates from each other, on virtual time.
 //
 // Theory of operation
 //
@@ -46,7 +46,8 @@ package struct OverlayWorld {
 
     private mutating func makeNode() -> OverlayNode {
         let kind = random.next()
-        let (hostile, version) = (kind % 1_000, kind / 1_000 % 1_000)
+        let hostile = kind % 1_000
+        let version = kind / 1_000 % 1_000
         var conduct = OverlayNode.Conduct.honest
         if hostile < settings.hostilePerMille { conduct = .init(rawValue: UInt8(1 + kind / 1_000_000 % 4))! }
         var release = OverlayNode.Release.current
@@ -179,7 +180,8 @@ package struct OverlayWorld {
     }
 
     private mutating func called(by caller: UInt32, _ callee: UInt32) {
-        let (from, to) = (nodes[Int(caller)], nodes[Int(callee)])
+        let from = nodes[Int(caller)]
+        let to = nodes[Int(callee)]
         guard to.isAlive, to.side == from.side else {
             return add(.answer(from: callee, to: caller, isWilling: false), after: 3_000)
         }
@@ -274,7 +276,8 @@ package struct OverlayWorld {
         guard !nodes[index].isAlive else { return }
         nodes[index].gossip = Gossip(capacity: 32)
         nodes[index].views = views(nodes[index].release)
-        (nodes[index].plain, nodes[index].timer) = ([], .max)
+        nodes[index].plain = []
+        nodes[index].timer = .max
         nodes[index].held = [UInt32](repeating: 0, count: settings.subjects)
         nodes[index].isAlive = true
         begin(index)

@@ -12,14 +12,15 @@ package struct PlacementBurst {
 
     /// - Parameter count: workloads of 1 GiB each. There is a third more room than they need.
     package init(_ count: Int, hosts: Int, seed: UInt64) throws {
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (UInt64(count * 4 / hosts / 3) << 30, 64_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = UInt64(count * 4 / hosts / 3) << 30
+        capacity.processors = 64_000
         world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
         for index in 0..<count {
             var spec = PlacedSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(index)"), version: 1)
-            spec.place.reserve.memory = 1 << 30
+            spec.placement.reserve.memory = 1 << 30
             world.apply(spec, on: index * 7 % hosts)
             world.run(for: .init(nanoseconds: 1_000_000_000 / UInt64(count)))
         }

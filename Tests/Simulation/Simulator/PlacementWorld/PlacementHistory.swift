@@ -9,7 +9,7 @@ import Workloads
 package struct PlacementHistory {
     package private(set) var world: PlacementWorld
     /// From the end of all faults until all was as wanted; nil where it never was.
-    package private(set) var healed: MonotonicTime.Span?
+    package private(set) var healed: MonotonicTime.Duration?
 
     /// Told of the world every quarter of a second after its faults.
     private let trace: ((PlacementWorld) -> Void)?
@@ -18,18 +18,19 @@ package struct PlacementHistory {
         self.trace = trace
         var random = SeededRandom(seed: seed &* 0x9E37_79B9 &+ 1)
         let count = 1 + Int(random.next() % 5)
-        var capacity = PlaceSettings.Reserve()
-        (capacity.memory, capacity.processors) = (16 << 30, 16_000)
+        var capacity = PlacementSettings.Reserve()
+        capacity.memory = 16 << 30
+        capacity.processors = 16_000
         world = PlacementWorld(hosts: count, seed: seed, capacity: capacity)
         world.lossPerMille = [0, 10, 100][Int(random.next() % 3)]
         world.delayMaximum =
             [.milliseconds(5), .milliseconds(50), .milliseconds(400)][Int(random.next() % 3)]
-        world.startSpan = [.milliseconds(20), .milliseconds(500), .seconds(4)][Int(random.next() % 3)]
-        world.provingSpan = [.milliseconds(0), .seconds(1)][Int(random.next() % 2)]
+        world.startDuration = [.milliseconds(20), .milliseconds(500), .seconds(4)][Int(random.next() % 3)]
+        world.provingDuration = [.milliseconds(0), .seconds(1)][Int(random.next() % 2)]
         let names = try (0..<4).map { try WorkloadName(namespace: "default", name: "w\($0)") }
         // One that must never run twice: an operator moves it now and then, and never while its host doesn't answer.
         var once = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "once"), version: 1)
-        once.place.home = world.hosts[0].name
+        once.placement.home = world.hosts[0].name
         world.apply(once, on: 0)
         for _ in 0..<(10 + random.next() % 20) {
             if random.chance(perMille: 200) { PlacementHistory.move(&world, &once, &random) }
@@ -43,11 +44,12 @@ package struct PlacementHistory {
     private static func move(
         _ world: inout PlacementWorld, _ spec: inout PlacedSpec, _ random: inout SeededRandom
     ) {
-        let (one, other) = (Int(random.next() % UInt64(world.hosts.count)), world.hosts.count - 1)
-        guard let home = world.hosts.firstIndex(where: { $0.name == spec.place.home }) else { return }
+        let one = Int(random.next() % UInt64(world.hosts.count))
+        let other = world.hosts.count - 1
+        guard let home = world.hosts.firstIndex(where: { $0.name == spec.placement.home }) else { return }
         let isHeard = world.hosts[home].isAlive && world.hosts[home].pausedUntil == nil
         guard isHeard, world.hosts.allSatisfy({ $0.side == world.hosts[home].side }) else { return }
-        spec.place.home = world.hosts[(one + other) % world.hosts.count].name
+        spec.placement.home = world.hosts[(one + other) % world.hosts.count].name
         spec.version += random.next() % 2
         world.apply(spec, on: home)
     }
@@ -61,8 +63,9 @@ package struct PlacementHistory {
             guard world.hosts[host].isAlive else { return }
             var spec = PlacedSpec(
                 workload: names[Int(random.next() % UInt64(names.count))], version: 1 + random.next() % 5)
-            spec.place.count = .number(random.next() % 4)
-            (spec.place.reserve.memory, spec.place.reserve.processors) = (1 << 30, 1_000)
+            spec.placement.count = .number(random.next() % 4)
+            spec.placement.reserve.memory = 1 << 30
+            spec.placement.reserve.processors = 1_000
             spec.isRemoved = random.chance(perMille: 100)
             world.apply(spec, on: host)
         case 4: world.crash(host)

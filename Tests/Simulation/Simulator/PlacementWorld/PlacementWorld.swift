@@ -19,7 +19,7 @@ package struct PlacementWorld {
         /// What was just applied there, behind that host's host status.
         case spec(WorkloadName, of: Int, at: Int)
         case specs(of: Int, at: Int)
-        /// A host that has begun anew finds the others.
+        /// A host that has begun again finds the others.
         case meet(Int)
         case decide(Int)
         /// A program has begun, ended, or failed to.
@@ -39,30 +39,30 @@ package struct PlacementWorld {
 
     /// Of a thousand messages and orders so many are lost; what a state says comes again a second later.
     package var lossPerMille: UInt64 = 0
-    package var delayMaximum = MonotonicTime.Span.milliseconds(10)
+    package var delayMaximum = MonotonicTime.Duration.milliseconds(10)
     /// After so many messages one is lost; nil for none.
     package var losesAfter: Int?
-    package var startSpan = MonotonicTime.Span.milliseconds(50)
+    package var startDuration = MonotonicTime.Duration.milliseconds(50)
     /// What a program has to run for, to show that its version works.
-    package var provingSpan = MonotonicTime.Span.milliseconds(0)
+    package var provingDuration = MonotonicTime.Duration.milliseconds(0)
     /// Versions whose programs end again and again, and how long each runs.
-    package var brokenVersions: [UInt64: MonotonicTime.Span] = [:]
+    package var brokenVersions: [UInt64: MonotonicTime.Duration] = [:]
     /// What each workload has to do, in thousandths of a processor: all its instances share it.
     package var work: [WorkloadName: UInt64] = [:]
 
-    package init(hosts count: Int, seed: UInt64, capacity: PlaceSettings.Reserve) {
+    package init(hosts count: Int, seed: UInt64, capacity: PlacementSettings.Reserve) {
         random = SeededRandom(seed: seed)
         hosts = (0..<count).map { SimulatedHost("h\($0)", begun: 1_000) }
         for index in hosts.indices {
             hosts[index].facts.capacity = capacity
-            let offset = random.next() % Limits.heartbeatSpan.nanoseconds
+            let offset = random.next() % Limits.heartbeatInterval.nanoseconds
             events.add(.beat(index), at: now + .init(nanoseconds: offset))
             schedule(index, at: now)
         }
         for one in hosts.indices { tell(of: one) }
     }
 
-    package mutating func span(below most: MonotonicTime.Span) -> MonotonicTime.Span {
+    package mutating func duration(below most: MonotonicTime.Duration) -> MonotonicTime.Duration {
         .init(nanoseconds: random.next() % max(1, most.nanoseconds))
     }
 
@@ -73,7 +73,7 @@ package struct PlacementWorld {
         stamp += 1
         hosts[index].specs[spec.workload] = (stamp, spec)
         hosts[index].placer.take(spec, isNew: true)
-        if case .number(let count) = spec.place.count, !spec.isRemoved {
+        if case .number(let count) = spec.placement.count, !spec.isRemoved {
             for number in 0..<UInt32(count) {
                 let slot = Slot(spec.workload, number)
                 askedAt[slot] = askedAt[slot] ?? now
@@ -99,16 +99,18 @@ package struct PlacementWorld {
         hosts[index].programs = [:]
     }
 
-    /// It begins anew, with its replica as it was, and a wall clock that may have been set back.
+    /// It begins again, with its replica as it was, and a wall clock that may have been set back.
     ///
     /// - Parameter deaf: how long it takes to find the other hosts.
     package mutating func restart(
-        _ index: Int, begun: UInt64, deaf: MonotonicTime.Span = .milliseconds(0)
+        _ index: Int, begun: UInt64, deaf: MonotonicTime.Duration = .milliseconds(0)
     ) {
         guard !hosts[index].isAlive else { return }
         let old = hosts[index]
         var host = SimulatedHost(old.name, begun: begun)
-        (host.facts, host.specs, host.side) = (old.facts, old.specs, old.side)
+        host.facts = old.facts
+        host.specs = old.specs
+        host.side = old.side
         host.listensUntil = now + .seconds(1)
         host.deafUntil = now + deaf
         for hostStatus in old.placer.others + [old.placer.hostStatus] {
@@ -125,8 +127,8 @@ package struct PlacementWorld {
         hosts[one].side == hosts[other].side && max(hosts[one].deafUntil, hosts[other].deafUntil) <= now
     }
 
-    package mutating func pause(_ index: Int, for span: MonotonicTime.Span) {
-        hosts[index].pausedUntil = now + span
+    package mutating func pause(_ index: Int, for duration: MonotonicTime.Duration) {
+        hosts[index].pausedUntil = now + duration
     }
 
     /// Each host on its side hears only those of the same.
@@ -151,7 +153,7 @@ package struct PlacementWorld {
 
     // MARK: Time
 
-    package mutating func run(for span: MonotonicTime.Span) { run(until: now + span) }
+    package mutating func run(for duration: MonotonicTime.Duration) { run(until: now + duration) }
 
     package mutating func run(until end: MonotonicTime) {
         while let next = events.next, next <= end, let (time, event) = events.popFirst() {
@@ -168,7 +170,7 @@ package struct PlacementWorld {
     }
 
     private mutating func send(_ event: Event) {
-        let delay = MonotonicTime.Span.milliseconds(1) + span(below: delayMaximum)
+        let delay = MonotonicTime.Duration.milliseconds(1) + duration(below: delayMaximum)
         let isLost = random.chance(perMille: lossPerMille) || losesAfter == 0
         losesAfter = losesAfter.flatMap { $0 == 0 ? nil : $0 - 1 }
         events.add(event, at: now + delay + (isLost ? .seconds(1) : .milliseconds(0)))
@@ -200,14 +202,14 @@ package struct PlacementWorld {
             let beat = hosts[index].beat
             for other in hosts.indices where other != index && hears(other, index) {
                 guard !random.chance(perMille: lossPerMille) else { continue }
-                let delay = MonotonicTime.Span.milliseconds(1) + span(below: delayMaximum)
+                let delay = MonotonicTime.Duration.milliseconds(1) + duration(below: delayMaximum)
                 events.add(.heard(of: index, beat: beat, at: other), at: now + delay)
             }
-            events.add(event, at: now + hosts[index].placer.heartbeatSpan)
+            events.add(event, at: now + hosts[index].placer.heartbeatInterval)
             schedule(index, at: now)
         case .heard(let other, let beat, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            // A host's counter begins anew with it, and its host status's time tells that apart.
+            // A host's counter begins again with it, and its host status's time tells that apart.
             let isBack = hosts[index].placer.hear(
                 hosts[other].name, beat: beat &+ hosts[other].placer.hostStatus.begun << 32,
                 hosts[other].placer.usages, at: now)
@@ -244,11 +246,11 @@ package struct PlacementWorld {
         else { return }
         program.launch.standing = hosts[index].isSick ? .failing("no space left on device") : .ready
         let life = brokenVersions[program.launch.version]
-        program.launch.isOnTrial = !hosts[index].isSick && (life ?? provingSpan) > .milliseconds(0)
+        program.launch.isOnTrial = !hosts[index].isSick && (life ?? provingDuration) > .milliseconds(0)
         if life == .milliseconds(0) { program.launch.standing = .failing("exit code 3") }
         hosts[index].programs[slot] = program
         if program.launch.isOnTrial {
-            events.add(.prove(index, slot, begun: program.begun), at: now + (life ?? provingSpan))
+            events.add(.prove(index, slot, begun: program.begun), at: now + (life ?? provingDuration))
         }
         // Its runner tries again.
         if program.launch.standing != .ready { events.add(event, at: now + .seconds(1)) }
@@ -303,7 +305,8 @@ package struct PlacementWorld {
         let launches = hosts[index].programs.mapValues(\.launch)
         hosts[index].facts.isNewcomer = now < hosts[index].listensUntil
         let orders = hosts[index].placer.decide(launches, hosts[index].facts, at: now)
-        let (reserved, capacity) = (hosts[index].placer.reserved, hosts[index].facts.capacity)
+        let reserved = hosts[index].placer.reserved
+        let capacity = hosts[index].facts.capacity
         if reserved.memory > capacity.memory || reserved.processors > capacity.processors {
             tally.overbooked.append("\(hosts[index].name) at \(now.nanoseconds / 1_000_000) ms")
         }
@@ -321,7 +324,7 @@ package struct PlacementWorld {
             if let old = hosts[index].programs[slot]?.launch, old.epoch == epoch, old.version == version {
                 return
             }
-            if hosts[index].specs[slot.workload]?.spec.place.home.isEmpty == false {
+            if hosts[index].specs[slot.workload]?.spec.placement.home.isEmpty == false {
                 for other in hosts where other.isAlive && other.name != hosts[index].name {
                     guard other.programs[slot] != nil else { continue }
                     tally.doubled.append("\(slot) at \(now.nanoseconds / 1_000_000) ms")
@@ -329,7 +332,8 @@ package struct PlacementWorld {
             }
             hosts[index].programs[slot] = SimulatedHost.Program(launch: launch, begun: now)
             tally.starts += 1
-            events.add(.settle(index, slot, epoch: epoch), at: now + startSpan + span(below: startSpan))
+            events.add(
+                .settle(index, slot, epoch: epoch), at: now + startDuration + duration(below: startDuration))
         case .end(let slot, let why):
             guard var program = hosts[index].programs[slot], program.launch.standing != .ending else {
                 return
@@ -338,7 +342,7 @@ package struct PlacementWorld {
             hosts[index].programs[slot] = program
             tally.ends += 1
             tally.reasons[why, default: 0] += 1
-            events.add(.vanish(index, slot), at: now + .milliseconds(5) + span(below: .milliseconds(100)))
+            events.add(.vanish(index, slot), at: now + .milliseconds(5) + duration(below: .milliseconds(100)))
         }
     }
 
@@ -354,7 +358,7 @@ package struct PlacementWorld {
         }
         var slots: [Slot: UInt64] = [:]
         for (_, spec) in wanted.values where !spec.isRemoved {
-            guard case .number(let count) = spec.place.count else { continue }
+            guard case .number(let count) = spec.placement.count else { continue }
             for number in 0..<UInt32(count) { slots[Slot(spec.workload, number)] = spec.version }
         }
         var found: [Slot: [String]] = [:]
@@ -375,8 +379,10 @@ package struct PlacementWorld {
                     problems.append("\(slot) on \(host.name) isn't ready")
                 }
             }
-            if !host.placer.hostStatus.asks.isEmpty { problems.append("\(host.name) asks for what is taken") }
-            if Set(host.placer.hostStatus.claims.keys) != Set(host.programs.keys) {
+            if !host.placer.hostStatus.reservations.isEmpty {
+                problems.append("\(host.name) asks for what is taken")
+            }
+            if Set(host.placer.hostStatus.assignments.keys) != Set(host.programs.keys) {
                 problems.append("\(host.name) claims what it hasn't got")
             }
         }

@@ -23,7 +23,7 @@ package struct SimulatedHost {
     package var isSick = false
     /// Whether its runner starts nothing, and says nothing of it.
     package var startsNothing = false
-    /// Until then it has begun anew, and has found no other host yet.
+    /// Until then it has begun again, and has found no other host yet.
     package var deafUntil = MonotonicTime(nanoseconds: 0)
     /// On which side of a cut it is.
     package var side = 0

@@ -19,7 +19,7 @@ package struct RaftScenario: Sendable {
         /// The replica that leads by then is the one that is cut off, or paused.
         case isolateLeader(milliseconds: UInt64)
         case pauseLeader(milliseconds: UInt64)
-        /// It is gone for good with its disk, where the others are enough.
+        /// It is gone permanently with its disk, where the others are enough.
         case lose(Int)
         /// So long each replica that comes to lead ends within a few effects, or is cut off.
         case storm(UInt64, milliseconds: UInt64)
@@ -102,10 +102,12 @@ extension RaftScenario {
         }
         if hasWitness {
             // One is silent until the other goes on alone; as it comes back the other falls silent.
-            let (first, span) = (Int(below(2)), 500 + below(900))
+            let first = Int(below(2))
+            let duration = 500 + below(900)
             let start = 500 + below(2_000)
-            steps.append(.at(start, .isolate(first, milliseconds: span)))
-            steps.append(.at(start + span - below(20), .isolate(1 - first, milliseconds: 600 + below(900))))
+            steps.append(.at(start, .isolate(first, milliseconds: duration)))
+            steps.append(
+                .at(start + duration - below(20), .isolate(1 - first, milliseconds: 600 + below(900))))
         }
         while time < milliseconds {
             let one = Int(below(count))

@@ -22,7 +22,7 @@ struct RegisterClient {
 }
 
 extension RaftWorld {
-    private static let patience: UInt64 = 1_200
+    private static let timeout: UInt64 = 1_200
 
     func act(_ index: Int) {
         guard !isQuiet, clients[index].waiting == nil else { return }
@@ -47,7 +47,7 @@ extension RaftWorld {
                 $0.turn(at: $1) { core, _ in clients[index].waiting = .request(core.submit(request)) }
             }
         }
-        queue.add(.timeout(index, operation: clients[index].operation), at: after(RaftWorld.patience))
+        queue.add(.timeout(index, operation: clients[index].operation), at: after(RaftWorld.timeout))
     }
 
     func take(_ answer: [UInt8], _ number: UInt64, at replica: SimulatedRaft) {

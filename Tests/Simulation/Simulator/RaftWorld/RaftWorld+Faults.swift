@@ -21,18 +21,18 @@ extension RaftWorld {
             replica.crash = (nil, down)
             touch(index) { $0.turn(at: $1) { $0.transferLeadership(at: $1) } }
             queue.add(.close(index, incarnation: replica.incarnation), at: after(100))
-        case .pause(let index, let span): replicas[index].pausedUntil = after(span)
-        case .block(let from, let to, let span): block(from, to, span)
-        case .isolate(let index, let span): isolate(index, span)
-        case .split(let parts, let span):
+        case .pause(let index, let duration): replicas[index].pausedUntil = after(duration)
+        case .block(let from, let to, let duration): block(from, to, duration)
+        case .isolate(let index, let duration): isolate(index, duration)
+        case .split(let parts, let duration):
             for from in replicas.indices {
                 for to in replicas.indices where (parts >> UInt64(from) ^ parts >> UInt64(to)) & 1 == 1 {
-                    block(from, to, span)
+                    block(from, to, duration)
                 }
             }
-        case .isolateLeader(let span): if let leader = leader { isolate(leader.index, span) }
-        case .pauseLeader(let span): leader?.pausedUntil = after(span)
-        case .storm(let seed, let span): storm = (SeededRandom(seed: seed), after(span), 0)
+        case .isolateLeader(let duration): if let leader = leader { isolate(leader.index, duration) }
+        case .pauseLeader(let duration): leader?.pausedUntil = after(duration)
+        case .storm(let seed, let duration): storm = (SeededRandom(seed: seed), after(duration), 0)
         case .lose(let index): lose(replicas[index])
         case .members(let word): changeMembers(word)
         }
@@ -73,15 +73,15 @@ extension RaftWorld {
         }
     }
 
-    private func block(_ from: Int, _ to: Int, _ span: UInt64) {
+    private func block(_ from: Int, _ to: Int, _ duration: UInt64) {
         let route = from * replicas.count + to
-        blockedUntil[route] = max(blockedUntil[route], after(span))
+        blockedUntil[route] = max(blockedUntil[route], after(duration))
     }
 
-    private func isolate(_ index: Int, _ span: UInt64) {
+    private func isolate(_ index: Int, _ duration: UInt64) {
         for other in replicas.indices where other != index {
-            block(index, other, span)
-            block(other, index, span)
+            block(index, other, duration)
+            block(other, index, duration)
         }
     }
 

@@ -203,10 +203,11 @@ package final class RaftWorld {
     private func schedule(_ replica: SimulatedRaft) {
         if !replica.isDiskBusy, !replica.queue.isIdle {
             replica.isDiskBusy = true
-            queue.add(.disk(replica.index, incarnation: replica.incarnation), at: now + replica.queue.span)
+            queue.add(
+                .disk(replica.index, incarnation: replica.incarnation), at: now + replica.queue.duration)
         }
         guard !replica.isClosing, let deadline = replica.nextDeadline else { return }
-        let soonest = now + MonotonicTime.Span(nanoseconds: 100_000)
+        let soonest = now + MonotonicTime.Duration(nanoseconds: 100_000)
         let time = max(replica.clock.time(of: deadline, after: now), soonest)
         if let wakesAt = replica.wakesAt, wakesAt <= time { return }
         replica.wakesAt = time
@@ -224,8 +225,8 @@ package final class RaftWorld {
             }
             message = read
         }
-        for span in network.deliveries(.init(from: from, to: to), &random) {
-            queue.add(.message(from: from, to: to, message), at: now + span)
+        for duration in network.deliveries(.init(from: from, to: to), &random) {
+            queue.add(.message(from: from, to: to, message), at: now + duration)
         }
     }
 }

@@ -65,9 +65,17 @@ final class SimulatedRaft {
     // MARK: Life
 
     func start(at now: MonotonicTime) {
-        (isRunning, isClosing, incarnation) = (true, false, incarnation + 1)
-        (registers, applied, tip, installing) = (Registers(), 0, nil, nil)
-        (wakesAt, isDiskBusy, effectsLeft, isSaveWanted) = (nil, false, nil, false)
+        isRunning = true
+        isClosing = false
+        incarnation = incarnation + 1
+        registers = Registers()
+        applied = 0
+        tip = nil
+        installing = nil
+        wakesAt = nil
+        isDiskBusy = false
+        effectsLeft = nil
+        isSaveWanted = false
         storage = RaftStorage(group: SimulatedRaft.group, segmentBytes: Limits.stateSegmentBytesMinimum)
         storage.mutant = mutant
         var effects: [RaftStorage.Effect] = []
@@ -78,7 +86,9 @@ final class SimulatedRaft {
     /// Whatever it was doing ends here.
     func end(random: inout SeededRandom) {
         guard isRunning else { return }
-        (isRunning, core, incarnation) = (false, nil, incarnation + 1)
+        isRunning = false
+        core = nil
+        incarnation = incarnation + 1
         queue.forget()
         if crash.power != nil { disk.losePower(random: &random) }
     }
@@ -148,7 +158,8 @@ final class SimulatedRaft {
             isGoing = !given.isEmpty || !effects.isEmpty
             carryOut(effects, at: now)
             if !isGoing, isSaveWanted, let core {
-                (isSaveWanted, isGoing) = (false, true)
+                isSaveWanted = false
+                isGoing = true
                 storage.save(core.persistentState(state: registers.bytes))
             }
         }
@@ -200,7 +211,8 @@ final class SimulatedRaft {
             case .installed:
                 guard let snapshot = installing else { return }
                 installing = nil
-                (registers, applied) = (Registers(snapshot.state), snapshot.lastIncluded.index)
+                registers = Registers(snapshot.state)
+                applied = snapshot.lastIncluded.index
                 ledger.see(applied, registers, of: self)
                 core?.installed(at: now)
             case .closed: outputs.append(.closed)
@@ -211,9 +223,8 @@ final class SimulatedRaft {
     }
 
     private func open(_ persistentState: PersistentState, _ records: UInt64, at now: MonotonicTime) {
-        (registers, applied) = (
-            Registers(persistentState.snapshot.state), persistentState.snapshot.lastIncluded.index
-        )
+        registers = Registers(persistentState.snapshot.state)
+        applied = persistentState.snapshot.lastIncluded.index
         var core = RaftCore(
             configuration, persistentState: persistentState, records: records, forming: members, at: now,
             randomState: UInt64(index + 1) &* 0x9E37_79B9_7F4A_7C15 ^ incarnation << 32)

@@ -4,7 +4,7 @@ import ReplicatedState
 ///
 /// `ledger` is a set of unique elements, each of which stands for an amount, and `total` a counter: one
 /// transaction adds the element and its amount. So wherever a replica stands, its total is the sum over its
-/// ledger. `bag` is a set of unique elements, each added once, and removed for good.
+/// ledger. `bag` is a set of unique elements, each added once, and removed permanently.
 package struct ReplicaLedger {
     /// Elements that a replica has said to be there, whose word holds through a crash; by replica.
     var acknowledged: [Set<String>]

@@ -74,7 +74,8 @@ extension ReplicaScenario {
             case 2: if has.contains(.power) || has.contains(.kill) { crash(power: nil) }
             case 3:
                 // Sometimes so long that the others wait for it no longer.
-                let (index, down) = (some(), below(5_000))
+                let index = some()
+                let down = below(5_000)
                 steps.append(.at(time, .stop(index, down: down % 4 == 0 ? down * 20 : down)))
             case 4:
                 if has.contains(.pause) {
@@ -113,7 +114,7 @@ extension ReplicaScenario {
         /// Of one way, of one replica, or of two halves; now and then for ten minutes and more.
         private mutating func partition() {
             let isLong = has.contains(.long) && below(8) == 0
-            let span = isLong ? 600_000 + below(300_000) : below(20_000)
+            let duration = isLong ? 600_000 + below(300_000) : below(20_000)
             let side = below(1 << UInt64(count))
             let isOneWay = below(3) == 0
             for from in 0..<count {
@@ -122,12 +123,12 @@ extension ReplicaScenario {
                     let isSlow = has.contains(.late) && below(4) == 0
                     let step: Step =
                         isSlow
-                        ? .slow(from: from, to: to, milliseconds: span)
-                        : .block(from: from, to: to, milliseconds: span)
+                        ? .slow(from: from, to: to, milliseconds: duration)
+                        : .block(from: from, to: to, milliseconds: duration)
                     steps.append(.at(time, step))
                 }
             }
-            if isLong { time += below(2) * span }
+            if isLong { time += below(2) * duration }
         }
 
         private mutating func clock() {

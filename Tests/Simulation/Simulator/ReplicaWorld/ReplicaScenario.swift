@@ -16,7 +16,7 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         package var drift: Int64
         /// Milliseconds by which its wall clock is ahead.
         package var ahead: Int64
-        /// Each start is another instance, as of a program that is started anew.
+        /// Each start is another instance, as of a program that is started again.
         package var isReplaced: Bool
         /// It also sends what only a later version understands.
         package var isLater: Bool
@@ -127,9 +127,9 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         /// What was wrong first; nil: nothing.
         package var violation: String?
         package var hash: UInt64
-        package var simulated: MonotonicTime.Span
+        package var simulated: MonotonicTime.Duration
         /// From the end of the faults until all were equal.
-        package var healing: MonotonicTime.Span
+        package var healing: MonotonicTime.Duration
         package var counts: ReplicaWorld.Counts
     }
 

@@ -18,7 +18,8 @@ extension ReplicaWorld {
         trace.mix(UInt64(version.entries.count))
         for entry in version.entries { trace.mix(entry.counter) }
         checkProgress(machine, to: version)
-        (machine.version, machine.stateHash) = (version, nil)
+        machine.version = version
+        machine.stateHash = nil
         for other in machines where other !== machine && other.isReady && other.version == version {
             guard !other.replica.isWorking, other.replica.version == version else { continue }
             compare(machine, other)
@@ -40,7 +41,8 @@ extension ReplicaWorld {
     private func compare(_ one: SimulatedMachine, _ other: SimulatedMachine) {
         counts.equalities += 1
         guard stateHash(of: one) != stateHash(of: other) else { return }
-        let (left, right) = (one.replica.shown, other.replica.shown)
+        let left = one.replica.shown
+        let right = other.replica.shown
         let differs = zip(left, right).first { $0 != $1 }.map { "\($0) and \($1)" }
         violate(
             "unequal: replicas \(one.index) and \(other.index), though they have seen the same, show "
@@ -102,7 +104,8 @@ extension ReplicaWorld {
             return isKnown ? other == version : isSame(other, version)
         }
         guard areVersionsEqual else { return false }
-        let (digest, hash) = (first.replica.keyspaceDigest, first.replica.stateHash)
+        let digest = first.replica.keyspaceDigest
+        let hash = first.replica.stateHash
         return present.allSatisfy { $0.replica.keyspaceDigest == digest && $0.replica.stateHash == hash }
     }
 
@@ -110,7 +113,8 @@ extension ReplicaWorld {
     private func isSame(_ one: VersionVector, _ other: VersionVector) -> Bool {
         let running = Set(present.map(\.replica.name))
         return (one.entries + other.entries).allSatisfy { entry in
-            let (left, right) = (one[entry.replica], other[entry.replica])
+            let left = one[entry.replica]
+            let right = other[entry.replica]
             return left == right || !running.contains(entry.replica) && (left == 0 || right == 0)
         }
     }

@@ -47,8 +47,13 @@ extension ReplicaWorld {
         counts.starts += 1
         machine.isRunning = true
         machine.hasServed = false
-        (machine.crash, machine.stop, machine.wakesAt, machine.isDiskBusy) = (nil, nil, nil, false)
-        (machine.changes, machine.version, machine.stateHash) = (0, VersionVector(), nil)
+        machine.crash = nil
+        machine.stop = nil
+        machine.wakesAt = nil
+        machine.isDiskBusy = false
+        machine.changes = 0
+        machine.version = VersionVector()
+        machine.stateHash = nil
         let disk = machine.replica.disk
         machine.isDiskSuspect = disk.failingSyncs > 0 || disk.capacity < .max
         if defect == .oldDisk { machine.oldDisk = disk }
@@ -77,8 +82,8 @@ extension ReplicaWorld {
         spoilDisk(machine)
         for other in machines where other !== machine && other.sessions[machine.index] > 0 {
             let session = other.sessions[machine.index]
-            let span = 1 + (scenario.seed &+ session) % 2_000
-            queue.add(.down(other.index, machine.index, session: session), at: after(span))
+            let duration = 1 + (scenario.seed &+ session) % 2_000
+            queue.add(.down(other.index, machine.index, session: session), at: after(duration))
         }
         for other in machines.indices { machine.sessions[other] = 0 }
         if !machine.hasLeft { queue.add(.start(machine.index), at: after(crash.down)) }
@@ -114,7 +119,7 @@ extension ReplicaWorld {
         guard machines[index].isReady, machines[index].stop == nil else { return }
         machines[index].stop = down
         touch(index) { $0.close() }
-        // A full disk keeps it from closing, and nobody waits for ever.
+        // A full disk keeps it from closing, and nobody waits indefinitely.
         queue.add(.kill(index, life: machines[index].life), at: after(5_000))
     }
 
@@ -142,20 +147,24 @@ extension ReplicaWorld {
     func heal() {
         isHealing = true
         network.heal()
-        (network.lossPerMille, network.duplicatesPerMille, network.latePerMille) = (0, 0, 0)
+        network.lossPerMille = 0
+        network.duplicatesPerMille = 0
+        network.latePerMille = 0
         for machine in machines { noteWall(machine) }
         for machine in machines where !machine.hasLeft {
             noteSurvivors(machine)
             machine.replica.disk.capacity = .max
             machine.replica.disk.failingSyncs = 0
-            (machine.pausedUntil, machine.crash, machine.replica.effectsLeft) = (now, nil, nil)
+            machine.pausedUntil = now
+            machine.crash = nil
+            machine.replica.effectsLeft = nil
             machine.clock.step(
                 by: latestWall.milliseconds - machine.clock.now(at: now).wall.milliseconds)
             queue.add(.start(machine.index), at: now)
         }
     }
 
-    func awaitEquality(since healed: MonotonicTime) -> MonotonicTime.Span {
+    func awaitEquality(since healed: MonotonicTime) -> MonotonicTime.Duration {
         while violation == nil, now - healed < ReplicaWorld.healingMaximum {
             if isEqual {
                 checkEnd()
@@ -169,5 +178,5 @@ extension ReplicaWorld {
         return now - healed
     }
 
-    static let healingMaximum = MonotonicTime.Span.seconds(180)
+    static let healingMaximum = MonotonicTime.Duration.seconds(180)
 }

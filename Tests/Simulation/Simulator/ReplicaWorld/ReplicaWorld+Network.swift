@@ -11,7 +11,7 @@ extension ReplicaWorld {
         network.isOpen(route(one, other)) && network.isOpen(route(other, one))
     }
 
-    private func delay(_ from: Int, _ to: Int) -> MonotonicTime.Span {
+    private func delay(_ from: Int, _ to: Int) -> MonotonicTime.Duration {
         network.delay(&routes[from * machines.count + to])
     }
 
@@ -95,10 +95,10 @@ extension ReplicaWorld {
         counts.messages += 1
         let session = machine.sessions[to]
         let route = route(machine.index, to)
-        let spans = network.deliveries(route, &routes[machine.index * machines.count + to])
-        for span in spans {
+        let durations = network.deliveries(route, &routes[machine.index * machines.count + to])
+        for duration in durations {
             let bytes = defect == .alteredDelta ? altered(bytes) : bytes
-            queue.add(.message(from: machine.index, to: to, session: session, bytes), at: now + span)
+            queue.add(.message(from: machine.index, to: to, session: session, bytes), at: now + duration)
         }
     }
 
@@ -138,16 +138,17 @@ struct ReplicaDots {
     /// - Returns: what is wrong.
     mutating func note(_ message: [UInt8]) -> String? {
         guard ReplicaDots.isDeltas(message) else { return nil }
-        var place = 3
-        while place < message.count {
-            var (length, shift) = (0, 0)
+        var position = 3
+        while position < message.count {
+            var length = 0
+            var shift = 0
             repeat {
-                length |= Int(message[place] & 0x7F) << shift
+                length |= Int(message[position] & 0x7F) << shift
                 shift += 7
-                place += 1
-            } while message[place - 1] & 0x80 != 0
-            if let mistake = note(delta: message[place..<place + length]) { return mistake }
-            place += length
+                position += 1
+            } while message[position - 1] & 0x80 != 0
+            if let mistake = note(delta: message[position..<position + length]) { return mistake }
+            position += length
         }
         return nil
     }

@@ -122,7 +122,7 @@ package final class ReplicaWorld {
         for (index, timed) in scenario.steps.enumerated() { queue.add(.step(index), at: after(timed.at)) }
         run(until: after(scenario.milliseconds))
         let healed = now
-        var healing = MonotonicTime.Span(nanoseconds: 0)
+        var healing = MonotonicTime.Duration(nanoseconds: 0)
         if violation == nil {
             heal()
             healing = awaitEquality(since: healed)
@@ -216,11 +216,11 @@ package final class ReplicaWorld {
     private func schedule(_ machine: SimulatedMachine) {
         if !machine.isDiskBusy, !machine.replica.isDiskIdle {
             machine.isDiskBusy = true
-            let span = ReplicaWorld.span(of: machine.replica.nextOperation)
-            queue.add(.disk(machine.index, life: machine.life), at: now + span)
+            let duration = ReplicaWorld.duration(of: machine.replica.nextOperation)
+            queue.add(.disk(machine.index, life: machine.life), at: now + duration)
         }
         guard defect != .noTimers, let deadline = machine.replica.nextDeadline else { return }
-        let soonest = now + MonotonicTime.Span(nanoseconds: 100_000)
+        let soonest = now + MonotonicTime.Duration(nanoseconds: 100_000)
         let time = max(machine.clock.time(of: deadline, after: now), soonest)
         if let wakesAt = machine.wakesAt, wakesAt <= time { return }
         machine.wakesAt = time
@@ -228,12 +228,12 @@ package final class ReplicaWorld {
     }
 
     /// As an SSD takes it, about.
-    private static func span(of operation: DiskOperation?) -> MonotonicTime.Span {
+    private static func duration(of operation: DiskOperation?) -> MonotonicTime.Duration {
         switch operation {
-        case nil: MonotonicTime.Span(nanoseconds: 1_000)
-        case .list, .read, .rename, .remove: MonotonicTime.Span(nanoseconds: 20_000)
-        case .write, .preallocate: MonotonicTime.Span(nanoseconds: 50_000)
-        case .sync, .syncFolder: .milliseconds(1)
+        case nil: MonotonicTime.Duration(nanoseconds: 1_000)
+        case .list, .read, .rename, .remove: MonotonicTime.Duration(nanoseconds: 20_000)
+        case .write, .preallocate: MonotonicTime.Duration(nanoseconds: 50_000)
+        case .sync, .syncDirectory: .milliseconds(1)
         }
     }
 }

@@ -220,7 +220,8 @@ struct SimpleReply {
 
     private static func one(_ bytes: [UInt8], _ offset: inout Int) -> SimpleReply? {
         guard let end = bytes[offset...].firstIndex(of: 13), end + 1 < bytes.count else { return nil }
-        let (kind, line) = (bytes[offset], String(decoding: bytes[offset + 1..<end], as: UTF8.self))
+        let kind = bytes[offset]
+        let line = String(decoding: bytes[offset + 1..<end], as: UTF8.self)
         offset = end + 2
         let count = Int(line) ?? 0
         switch kind {

@@ -22,7 +22,7 @@ final class SimulatedStrong {
     /// A command runs: until then nothing is heard or done but what the replica has left to be said.
     var worksUntil = MonotonicTime(nanoseconds: 0)
     var worksSince = MonotonicTime(nanoseconds: 0)
-    private var pulse: GroupPulse?
+    private var pulse: GroupKeepalive?
     var wakesAt: MonotonicTime?
     var isDiskBusy = false
     private(set) var leaderships = 0
@@ -68,7 +68,10 @@ final class SimulatedStrong {
         replica = StrongReplica(settings, at: now)
         pulse = nil
         replica!.leavePulses { [unowned self] in pulse = $0 }
-        (failure, wakesAt, isDiskBusy, effectsLeft) = (nil, nil, false, nil)
+        failure = nil
+        wakesAt = nil
+        isDiskBusy = false
+        effectsLeft = nil
         turn(at: time) { $0.open(at: $1, effects: &$2) }
     }
 
@@ -76,7 +79,9 @@ final class SimulatedStrong {
         replica = nil
         incarnation += 1
         queue.forget()
-        (replies, closed, outbox) = ([:], [], [])
+        replies = [:]
+        closed = []
+        outbox = []
         guard let power else { return }
         var random = SeededRandom(seed: power)
         disk.losePower(random: &random)

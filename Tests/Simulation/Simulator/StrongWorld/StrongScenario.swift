@@ -59,7 +59,10 @@ package struct StrongScenario: Sendable {
             steps.append(Timed(at: time, step: step))
             time += below(3) == 0 ? below(80) : 200 + below(900)
         }
-        (self.seed, self.replicas, self.milliseconds, self.steps) = (seed, replicas, milliseconds, steps)
+        self.seed = seed
+        self.replicas = replicas
+        self.milliseconds = milliseconds
+        self.steps = steps
         hasWitness = replicas == 3 && seed % 4 == 0
     }
 

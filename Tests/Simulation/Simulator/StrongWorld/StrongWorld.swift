@@ -173,10 +173,11 @@ package final class StrongWorld {
     private func schedule(_ replica: SimulatedStrong) {
         if !replica.isDiskBusy, !replica.queue.isIdle {
             replica.isDiskBusy = true
-            queue.add(.disk(replica.index, incarnation: replica.incarnation), at: now + replica.queue.span)
+            queue.add(
+                .disk(replica.index, incarnation: replica.incarnation), at: now + replica.queue.duration)
         }
         guard let deadline = replica.deadline(at: now) else { return }
-        let soonest = now + MonotonicTime.Span(nanoseconds: 100_000)
+        let soonest = now + MonotonicTime.Duration(nanoseconds: 100_000)
         let time = max(replica.clock.time(of: deadline, after: now), soonest)
         if let wakesAt = replica.wakesAt, wakesAt <= time { return }
         replica.wakesAt = time
@@ -226,11 +227,11 @@ package final class StrongWorld {
             trace.mix(UInt64(bytes.count))
             bytesCarried += bytes.count
             let route = replica.index * replicas.count + to
-            let delay = MonotonicTime.Span(nanoseconds: 50_000 + random.next() % 1_500_000)
+            let delay = MonotonicTime.Duration(nanoseconds: 50_000 + random.next() % 1_500_000)
             let free = max(now, isolatedUntil[replica.index], isolatedUntil[to])
             if let rate = bytesPerMillisecond {
-                let span = MonotonicTime.Span(nanoseconds: UInt64(bytes.count * 1_000_000 / rate))
-                arrivals[route] = max(arrivals[route], free) + span
+                let duration = MonotonicTime.Duration(nanoseconds: UInt64(bytes.count * 1_000_000 / rate))
+                arrivals[route] = max(arrivals[route], free) + duration
             } else {
                 arrivals[route] = max(arrivals[route], free + delay)
             }
@@ -239,7 +240,7 @@ package final class StrongWorld {
         }
     }
 
-    /// Its greeting says nothing of pieces.
+    /// Its hello says nothing of pieces.
     private static func inFirstRelease(_ message: [UInt8]) -> [UInt8] {
         guard message[0] == 3 else { return message }
         // Without the events that it publishes, of which there are none.
@@ -255,18 +256,20 @@ package final class StrongWorld {
         switch step {
         case .crash(let index, let effects, let power, let down): crash(index, effects, power, down)
         case .crashLeader(let effects, let down): if let leader { crash(leader, effects, nil, down) }
-        case .pause(let index, let span): replicas[index].pausedUntil = after(span)
-        case .work(let index, let span): work(index, span)
-        case .workLeader(let span): if let leader { work(leader, span) }
-        case .isolate(let index, let span): isolate(index, span)
-        case .isolateLeader(let span): if let leader { isolate(leader, span) }
-        case .stepClock(let index, let span): replicas[index].clock.step(by: span)
+        case .pause(let index, let duration): replicas[index].pausedUntil = after(duration)
+        case .work(let index, let duration): work(index, duration)
+        case .workLeader(let duration): if let leader { work(leader, duration) }
+        case .isolate(let index, let duration): isolate(index, duration)
+        case .isolateLeader(let duration): if let leader { isolate(leader, duration) }
+        case .stepClock(let index, let duration): replicas[index].clock.step(by: duration)
         }
     }
 
-    private func work(_ index: Int, _ span: UInt64) {
+    private func work(_ index: Int, _ duration: UInt64) {
         let replica = replicas[index]
-        (replica.worksSince, replica.worksUntil, replica.pausedUntil) = (now, after(span), after(span))
+        (replica.worksSince, replica.worksUntil, replica.pausedUntil) = (
+            now, after(duration), after(duration)
+        )
         queue.add(
             .beat(index, incarnation: replica.incarnation), at: now + replica.settings.core.heartbeatInterval)
     }
@@ -280,9 +283,9 @@ package final class StrongWorld {
         }
     }
 
-    private func isolate(_ index: Int, _ span: UInt64) {
-        isolatedUntil[index] = max(isolatedUntil[index], after(span))
-        guard span > 500 else { return }
+    private func isolate(_ index: Int, _ duration: UInt64) {
+        isolatedUntil[index] = max(isolatedUntil[index], after(duration))
+        guard duration > 500 else { return }
         for other in replicas.indices where other != index {
             queue.add(.breaks(index, other, session: sessions[pair(index, other)]), at: after(500))
         }
@@ -305,7 +308,10 @@ package final class StrongWorld {
 
     private func heal() {
         isolatedUntil = isolatedUntil.map { _ in now }
-        for replica in replicas { (replica.pausedUntil, replica.effectsLeft) = (now, nil) }
+        for replica in replicas {
+            replica.pausedUntil = now
+            replica.effectsLeft = nil
+        }
         for index in clients.indices { clients[index].served = 0 }
         for _ in 0..<100 where violation == nil && !clients.allSatisfy({ $0.served > 1 }) {
             run(until: after(100))

@@ -30,7 +30,7 @@ import Workloads
     func sites() throws {
         let plan = try plan(
             annotations: "nginx.ingress.kubernetes.io/whitelist-source-range: '10.0.0.0/8, 10.79.0.0/16'")
-        let sites = try #require(plan.workloads.first).configuration.place.sites
+        let sites = try #require(plan.workloads.first).configuration.placement.sites
         #expect(sites.map { $0.names[0] + $0.path } == ["a.org", "b.org/api", "*"])
         #expect(sites.map { $0.issuer(of: $0.names[0]) } == [.files, .acme(Site.letsEncrypt), .none])
         #expect(
@@ -42,7 +42,7 @@ import Workloads
     @Test("an Ingress that another controller would guard opens nothing, and its workloads run")
     func guarded() throws {
         let plan = try plan(annotations: "nginx.ingress.kubernetes.io/auth-type: basic")
-        let sites = plan.workloads.flatMap(\.configuration.place.sites)
+        let sites = plan.workloads.flatMap(\.configuration.placement.sites)
         #expect(sites.map { $0.names[0] + $0.path } == ["a.org", "b.org/api", "*"])
         #expect(sites.allSatisfy { $0.isClosed } && plan.caddyfile.contains("respond 403"))
         #expect(!plan.caddyfile.contains("\treverse_proxy"))
@@ -60,7 +60,8 @@ import Workloads
             ("a.io/whitelist-source-range: nonsense", "/adm.*", ""),
         ])
     func closed(_ annotation: String, _ path: String, _ stem: String) throws {
-        let site = try plan(annotations: annotation, path: path).workloads.first?.configuration.place.sites
+        let site = try plan(annotations: annotation, path: path).workloads.first?.configuration.placement
+            .sites
             .first
         #expect(site?.isClosed == true && site?.path == stem && site?.isExact == false)
     }

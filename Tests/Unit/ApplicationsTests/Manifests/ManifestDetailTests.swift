@@ -75,7 +75,8 @@ import Workloads
                 + service("admin", "ports: [{port: 80, targetPort: 9090}]") + policy)
         let configurations = plan.workloads.map(\.configuration)
         try #require(configurations.map(\.workload.name) == ["web", "boss", "admin"], "\(plan.findings)")
-        let (web, admin) = (configurations[0], configurations[2])
+        let web = configurations[0]
+        let admin = configurations[2]
         #expect(
             admin.command.last == "web.default.mesh:9090" && admin.targets == [ServicePort(80, .tcp): 9090])
         #expect(

@@ -4,7 +4,7 @@ import Yams
 /// Manifests as text, and what a host answers that has everything.
 enum ManifestFixture {
     static func documents(_ text: String, path: String = "/srv/app.yaml") throws -> [ComposeValue] {
-        let source = ComposeSource(path: path, folder: "/srv")
+        let source = ComposeSource(path: path, directory: "/srv")
         let nodes = try Yams.compose_all(yaml: text, .basic)
         let values = nodes.map { value($0, source, 1) }
         if let error = nodes.error { throw error }

@@ -24,9 +24,9 @@ import Workloads
 
     private static let requests = ", resources: {requests: {cpu: 200m, memory: 64Mi}}"
 
-    private func place(_ plan: ManifestPlan, _ name: String = "web") throws -> PlaceSettings {
+    private func place(_ plan: ManifestPlan, _ name: String = "web") throws -> PlacementSettings {
         let found = plan.workloads.first { $0.configuration.workload.name == name }
-        return try #require(found, "\(plan.findings.filter(\.isRefusal))").configuration.place
+        return try #require(found, "\(plan.findings.filter(\.isRefusal))").configuration.placement
     }
 
     private func told(_ plan: ManifestPlan, _ key: String) -> [String] {

@@ -63,13 +63,12 @@ import Workloads
                 "_http._tcp.page.shop.svc.cluster.local=page.shop.svc.cluster.local:80"))
         #expect(client.command == ["http://page.shop", "$(NONE)", "$(PAGE)"])
         #expect(client.egress.map(\.spelling) == ["public", "lan"])
-        let (first, second) = (
-            try workload("page-v1", plan).configuration, try workload("page-v2", plan).configuration
-        )
+        let first = try workload("page-v1", plan).configuration
+        let second = try workload("page-v2", plan).configuration
         #expect(first.programPort(of: ServicePort(80, .tcp)).port == 8080 && first.servesWhatListens)
         #expect(second.programPort(of: ServicePort(80, .tcp)).port == 8081)
         #expect(second.programPort(of: ServicePort(9000, .tcp)).port == 9000)
-        #expect(first.place.count == .number(3) && first.restart == .always)
+        #expect(first.placement.count == .number(3) && first.restart == .always)
         #expect(first.names.first?.spelling == "page=shop/page-v1")
         #expect(
             first.image.environment == [
@@ -144,7 +143,7 @@ import Workloads
                 )
             ])
         #expect(last.image.environment == ["ME=cassandra-2"])
-        #expect(last.place.count == .number(1))
+        #expect(last.placement.count == .number(1))
         let names = Set(last.names.map(\.spelling))
         #expect(
             names.isSuperset(of: [
@@ -198,11 +197,11 @@ import Workloads
                 "URL=db://me:s3cret@db/debug",
             ])
         let volumes = web.configuration.image.volumes.map(\.spelling)
-        let folder = "pod-web-configmap-settings."
-        #expect(volumes[0].hasPrefix(folder) && volumes[0].hasSuffix(":/etc/nginx:ro"))
+        let directory = "pod-web-configmap-settings."
+        #expect(volumes[0].hasPrefix(directory) && volumes[0].hasSuffix(":/etc/nginx:ro"))
         #expect(volumes.dropFirst() == ["secret-keys.token:/run/token:ro", "memory:/maybe"])
         #expect(plan.files.map(\.bytes) == [Array("listen 80;\n".utf8), Array("abc".utf8)])
-        #expect(plan.files[0].path.hasPrefix(folder) && plan.files[0].path.hasSuffix("/sites/web"))
+        #expect(plan.files[0].path.hasPrefix(directory) && plan.files[0].path.hasSuffix("/sites/web"))
         #expect(plan.files[1].path == "secret-keys.token")
     }
 
@@ -217,11 +216,11 @@ import Workloads
             """
         }
         let plain = try #require(try ManifestFixture.plan(job("")).workloads.first).configuration
-        #expect(plain.restart == .onFailure && plain.place.count == .number(1))
+        #expect(plain.restart == .onFailure && plain.placement.count == .number(1))
         let once = try #require(
             try ManifestFixture.plan(job("backoffLimit: 0, completions: 4, ")).workloads.first
         ).configuration
-        #expect(once.restart == .never && once.place.count == .number(4))
+        #expect(once.restart == .never && once.placement.count == .number(4))
         let pieces = try ManifestFixture.plan(
             job("completionMode: Indexed, completions: 2, parallelism: 2, ")
         ).workloads
@@ -235,7 +234,8 @@ import Workloads
             spec: {template: {spec: {nodeSelector: {disk: ssd, kubernetes.io/os: linux}, containers: [{name: c, image: i}]}}}
             """)
         let logs = try #require(everywhere.workloads.first).configuration
-        #expect(logs.place.count == .eachHost && logs.place.conditions.map(\.spelling) == ["disk=ssd"])
+        #expect(
+            logs.placement.count == .eachHost && logs.placement.conditions.map(\.spelling) == ["disk=ssd"])
         #expect(
             everywhere.findings.contains { $0.fate == .otherwise("extensions/v1beta1 is read as apps/v1") })
     }
@@ -265,14 +265,16 @@ import Workloads
             """)
         let web = try workload("web", plan)
         let configuration = web.configuration
-        #expect(web.patience == .seconds(5) && configuration.user == .named("2000:1000"))
+        #expect(web.stopTimeout == .seconds(5) && configuration.user == .named("2000:1000"))
         #expect(configuration.image.entrypoint == ["/bin/web"] && configuration.command == ["--port", "80"])
         #expect(
             configuration.image.isReadOnly
                 && configuration.image.capabilities == ["-ALL", "NET_BIND_SERVICE"])
         #expect(configuration.publish.map(\.spelling) == ["80:8080"])
         #expect(
-            (configuration.place.reserve.memory, configuration.place.reserve.processors) == (64 << 20, 100))
+            (configuration.placement.reserve.memory, configuration.placement.reserve.processors) == (
+                64 << 20, 100
+            ))
         #expect((configuration.limits.memory, configuration.limits.processors) == (64 << 20, 2_000))
         #expect(configuration.readiness?.check?.test == .probe(ServiceProbe(port: 9000, path: nil)))
         let check = try #require(configuration.health)
@@ -316,7 +318,7 @@ import Workloads
         #expect(web.programs[2].image.volumes.map(\.spelling) == ["memory/disk.site:/site:size=1048576"])
         #expect(web.programs[0].environment == ["A=b"] && web.programs[1].user == .named("7"))
         // Each container has its own probes, and callers find the Pod while all are ready.
-        #expect(web.health == nil && web.readiness == .programs && web.place.reserve.memory == 3 << 20)
+        #expect(web.health == nil && web.readiness == .programs && web.placement.reserve.memory == 3 << 20)
         #expect(web.programs[0].health?.retries == 5 && web.programs[0].readiness?.restarts == false)
         #expect(web.programs[1].health?.test == .command(["true"]) && web.programs[1].readiness == nil)
         #expect(ProgramChecks(web.programs[1])?.health?.program == "side")

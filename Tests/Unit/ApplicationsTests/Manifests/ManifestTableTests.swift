@@ -28,15 +28,15 @@ struct ManifestTableTests {
         }
     }
 
-    /// `shared/corpus/manifests` beside any folder above this file.
+    /// `shared/corpus/manifests` beside any directory above this file.
     private static var corpus: [URL] {
-        var folder = URL(filePath: #filePath).deletingLastPathComponent()
-        while folder.path != "/" {
-            let place = folder.appending(path: "shared/corpus/manifests")
+        var directory = URL(filePath: #filePath).deletingLastPathComponent()
+        while directory.path != "/" {
+            let place = directory.appending(path: "shared/corpus/manifests")
             if let names = try? FileManager.default.contentsOfDirectory(atPath: place.path) {
                 return names.filter { $0.hasSuffix(".yaml") }.sorted().map { place.appending(path: $0) }
             }
-            folder = folder.deletingLastPathComponent()
+            directory = directory.deletingLastPathComponent()
         }
         return []
     }
@@ -47,7 +47,8 @@ struct ManifestTableTests {
         guard !files.isEmpty else {
             return print("SKIPPED: published manifests: shared/corpus/manifests isn't beside the project")
         }
-        var (count, refused) = (0, [String]())
+        var count = 0
+        var refused = [String]()
         for file in files {
             let text = try String(contentsOf: file, encoding: .utf8)
             let documents = try ManifestFixture.documents(text, path: file.lastPathComponent)

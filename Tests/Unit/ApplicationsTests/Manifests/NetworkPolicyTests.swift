@@ -12,7 +12,8 @@ import Workloads
             let made = PolicyCase(seed: seed)
             let found = try made.disagreements()
             #expect(found.wrong.isEmpty, "seed \(seed): \(found.wrong.prefix(5))\n\(made.manifest)")
-            (open, closed) = (open + found.open, closed + found.closed)
+            open = open + found.open
+            closed = closed + found.closed
         }
         #expect(open > 5_000 && closed > 5_000, "\(open) open, \(closed) closed")
     }

@@ -299,7 +299,8 @@ struct PolicyCase {
     func disagreements() throws -> (wrong: [String], open: Int, closed: Int) {
         let plan = try ManifestFixture.plan(manifest)
         var wrong = plan.findings.filter(\.isRefusal).map { "\($0)" }
-        var (open, closed) = (0, 0)
+        var open = 0
+        var closed = 0
         for caller in pods {
             for callee in pods where caller.namespace != callee.namespace || caller.name != callee.name {
                 var dialled = callee.ports.map { ($0, $0.number) }
@@ -337,11 +338,11 @@ struct PolicyCase {
                 + other.servesNamed
         }
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime(seconds: 0))
-        let (from, to) = (
-            Rehearsal.End(configuration: own, standing: nil),
-            Rehearsal.End(configuration: other, standing: nil)
-        )
-        return Rehearsal.caller(from, calls: other.workload, knownAs: nil, port: port, at: now).isAllowed
-            && Rehearsal.callee(to, isCalledBy: own.workload, knownAs: nil, port: port, at: now).isAllowed
+        let from = DecisionPreview.End(configuration: own, standing: nil)
+        let to = DecisionPreview.End(configuration: other, standing: nil)
+        return DecisionPreview.caller(from, calls: other.workload, knownAs: nil, port: port, at: now)
+            .isAllowed
+            && DecisionPreview.callee(to, isCalledBy: own.workload, knownAs: nil, port: port, at: now)
+                .isAllowed
     }
 }

@@ -11,7 +11,7 @@ import Testing
         let sidecar = mesh.start(
             "default/web",
             ["/a": .init(200, text), "/b": .init(409, text, chunk: 7_001), "/c": .init(200, "", chunk: 1)])
-        let socket = mesh.folder + "/instances/3f9a01c2d4e5f607/admin.sock"
+        let socket = mesh.directory + "/instances/3f9a01c2d4e5f607/admin.sock"
         let answers = AdminClient.ask([
             (socket, .get("/a")), (socket, .post("/b", [1, 2])), (socket, .get("/c")),
         ])
@@ -70,16 +70,16 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web")
         mesh.start("default/gone", instance: "aaaaaaaaaaaaaaaa").stop()
-        let silent = try listeningSocket(mesh.folder + "/silent.sock")
+        let silent = try listeningSocket(mesh.directory + "/silent.sock")
         defer { close(silent) }
-        let instances = mesh.folder + "/instances/"
+        let instances = mesh.directory + "/instances/"
         let answers = AdminClient.ask(
             [
-                (mesh.folder + "/silent.sock", .get("/status")),
+                (mesh.directory + "/silent.sock", .get("/status")),
                 (instances + "aaaaaaaaaaaaaaaa/admin.sock", .get("/")),
                 (instances + "bbbb/admin.sock", .get("/")),
                 (instances + "3f9a01c2d4e5f607/admin.sock", .get("/status")),
-            ], patience: 3_000)
+            ], timeout: 3_000)
         #expect(answers[0] == .failure(.silent))
         #expect(answers[2] == .failure(.gone))
         #expect(try answers[3].get().isOK)

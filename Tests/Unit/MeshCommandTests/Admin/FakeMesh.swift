@@ -1,4 +1,4 @@
-// Folders of a mesh with admin sockets that answer from a table, each served by a thread of its own.
+// Directories of a mesh with admin sockets that answer from a table, each served by a thread of its own.
 
 import ArgumentParser
 import Foundation
@@ -11,36 +11,36 @@ import Workloads
 @testable import MeshCommand
 
 final class FakeMesh: Sendable {
-    let folder: String
+    let directory: String
     private let sidecars = Mutex<[FakeSidecar]>([])
 
     init() {
         let made = "/tmp/mesh-command.XXXXXX".withCString { mkdtemp(strdup($0)) }
-        folder = made.map { String(cString: $0) } ?? "/nonexistent"
+        directory = made.map { String(cString: $0) } ?? "/nonexistent"
         free(made)
-        mkdir(folder + "/instances", 0o700)
+        mkdir(directory + "/instances", 0o700)
     }
 
     deinit {
         for sidecar in sidecars.withLock({ $0 }) { sidecar.stop() }
-        try? FileManager.default.removeItem(atPath: folder)
+        try? FileManager.default.removeItem(atPath: directory)
     }
 
     var paths: MeshPaths {
-        MeshPaths(runtime: folder, state: folder + "/state", config: folder, cache: folder)
+        MeshPaths(runtime: directory, state: directory + "/state", config: directory, cache: directory)
     }
 
-    /// Arguments that lead a verb here.
-    var place: [String] { ["--runtime-dir", folder, "--state-dir", folder + "/state"] }
+    /// Arguments that lead a command here.
+    var directories: [String] { ["--runtime-dir", directory, "--state-dir", directory + "/state"] }
 
-    /// The answer of a verb to these arguments.
-    func answer(_ arguments: String...) throws -> Answer { try answer(arguments) }
+    /// The answer of a command to these arguments.
+    func answer(_ arguments: String...) throws -> CommandOutput { try answer(arguments) }
 
-    func answer(_ arguments: [String]) throws -> Answer {
-        let command = try Mesh.parseAsRoot(arguments + place)
-        guard let verb = command as? any Verb else { throw Complaint("no verb", fix: "name one") }
+    func answer(_ arguments: [String]) throws -> CommandOutput {
+        let command = try Mesh.parseAsRoot(arguments + directories)
+        guard let subcommand = command as? any Command else { throw CommandError("no verb", fix: "name one") }
         // A thousand tests beside this one may keep its sidecar from answering for seconds.
-        return try AdminClient.$patience.withValue(60_000) { try verb.answer() }
+        return try AdminClient.$timeout.withValue(60_000) { try subcommand.answer() }
     }
 
     /// Starts an instance's sidecar with the contract's `/status`, and more answers by path.
@@ -50,7 +50,7 @@ final class FakeMesh: Sendable {
         status: String? = nil, notAfter: String = "2099-01-01T00:00:00Z",
         _ answers: [String: FakeSidecar.Reply] = [:]
     ) -> FakeSidecar {
-        let path = "\(folder)/instances/\(instance)"
+        let path = "\(directory)/instances/\(instance)"
         mkdir(path, 0o700)
         var answers = answers
         let report = status ?? FakeMesh.status(workload, instance, ready: ready, notAfter: notAfter)
@@ -66,7 +66,7 @@ final class FakeMesh: Sendable {
 
     @discardableResult
     func write(bytes: [UInt8], to name: String) throws -> String {
-        let path = "\(folder)/\(name)"
+        let path = "\(directory)/\(name)"
         let parent = String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)])
         try FileManager.default.createDirectory(atPath: parent, withIntermediateDirectories: true)
         try Data(bytes).write(to: URL(fileURLWithPath: path))

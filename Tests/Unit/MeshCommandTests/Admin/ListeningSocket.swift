@@ -14,7 +14,7 @@ func listeningSocket(_ path: String) throws -> Int32 {
         }
     }
     guard isBound, listen(descriptor, 64) == 0 else {
-        throw Complaint("\(path) can't be listened on: \(errorText(errno))", fix: "use another path")
+        throw CommandError("\(path) can't be listened on: \(errorText(errno))", fix: "use another path")
     }
     return descriptor
 }

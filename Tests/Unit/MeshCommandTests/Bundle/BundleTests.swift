@@ -15,8 +15,8 @@ import Testing
         let path = try mesh.write(bytes: archive.gzip, to: "x.tar.gz")
         #expect(try run("/bin/tar", ["-tzf", path]) == "a/one\na/two\n")
         #expect(try run("/bin/tar", ["-xzOf", path, "a/two"]) == "second")
-        _ = try run("/bin/tar", ["-xzf", path, "-C", mesh.folder])
-        #expect(try Data(contentsOf: URL(fileURLWithPath: mesh.folder + "/a/one")) == Data(content))
+        _ = try run("/bin/tar", ["-xzf", path, "-C", mesh.directory])
+        #expect(try Data(contentsOf: URL(fileURLWithPath: mesh.directory + "/a/one")) == Data(content))
     }
 
     @Test("the checksum is CRC-32")
@@ -39,8 +39,10 @@ import Testing
         try mesh.write(bytes: key, to: "state/trust/root.key")
         _ = try mesh.write("ok\nAPI_TOKEN=topsecret\n", to: "instances/3f9a01c2d4e5f607/sidecar.log")
         // A link could lead to a key.
-        symlink(mesh.folder + "/state/trust/root.key", mesh.folder + "/instances/3f9a01c2d4e5f607/stack.log")
-        let path = mesh.folder + "/out.tar.gz"
+        symlink(
+            mesh.directory + "/state/trust/root.key", mesh.directory + "/instances/3f9a01c2d4e5f607/stack.log"
+        )
+        let path = mesh.directory + "/out.tar.gz"
         let answer = try mesh.answer("bundle", "--output", path)
         #expect(answer.exitCode == 0 && answer.text.contains("2 values taken out"), "\(answer)")
         let names = try run("/bin/tar", ["-tzf", path]).split(separator: "\n").map(String.init)
@@ -59,7 +61,7 @@ import Testing
             #expect(bytes.range(of: Data(secret.utf8)) == nil, "\(secret)")
         }
         // Never over a file that is there.
-        #expect(throws: Complaint.self) { try mesh.answer("bundle", "--output", path) }
+        #expect(throws: CommandError.self) { try mesh.answer("bundle", "--output", path) }
         let mode = try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? Int
         #expect(mode == 0o600)
     }

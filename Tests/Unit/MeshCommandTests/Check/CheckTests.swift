@@ -65,14 +65,15 @@ import Testing
         #expect(UserChecks.count(of: "nobody", 7, in: text) == 0)
     }
 
-    @Test("a folder that others may write to is bad, a missing one isn't")
-    func folders() throws {
+    @Test("a directory that others may write to is bad, a missing one isn't")
+    func directories() throws {
         let mesh = FakeMesh()
-        #expect(PlaceChecks.folder("runtime folder", mesh.folder).state == .ok)
-        #expect(PlaceChecks.folder("runtime folder", mesh.folder + "/new/one").state == .ok)
-        chmod(mesh.folder, 0o777)
-        #expect(PlaceChecks.folder("runtime folder", mesh.folder).fix == "chmod 0700 \(mesh.folder)")
+        #expect(DirectoryChecks.directory("runtime folder", mesh.directory).state == .ok)
+        #expect(DirectoryChecks.directory("runtime folder", mesh.directory + "/new/one").state == .ok)
+        chmod(mesh.directory, 0o777)
+        #expect(
+            DirectoryChecks.directory("runtime folder", mesh.directory).fix == "chmod 0700 \(mesh.directory)")
         let file = try mesh.write("", to: "file")
-        #expect(PlaceChecks.folder("runtime folder", file).text == "\(file) is no directory")
+        #expect(DirectoryChecks.directory("runtime folder", file).text == "\(file) is no directory")
     }
 }

@@ -59,7 +59,7 @@ struct ComposeConfigTests {
     private func summary(_ plan: ComposePlan) -> [String] {
         plan.workloads.flatMap { workload in
             YAMLText.file(workload.configuration).split(separator: "\n").map { "\(workload.service) \($0)" }
-                + ["\(workload.service) \(String(describing: workload.patience)) \(workload.limits)"]
+                + ["\(workload.service) \(String(describing: workload.stopTimeout)) \(workload.limits)"]
         }.sorted()
     }
 

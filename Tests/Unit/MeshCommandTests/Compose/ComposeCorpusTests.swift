@@ -8,15 +8,15 @@ import Testing
 /// Real files, read where they lie.
 @Suite("Real compose files")
 struct ComposeCorpusTests {
-    /// `shared/corpus/compose` beside any folder above this file; empty where there is none.
+    /// `shared/corpus/compose` beside any directory above this file; empty where there is none.
     static let files: [String] = {
-        var folder = URL(filePath: #filePath).deletingLastPathComponent()
-        while folder.path != "/" {
-            let corpus = folder.appending(path: "shared/corpus/compose")
+        var directory = URL(filePath: #filePath).deletingLastPathComponent()
+        while directory.path != "/" {
+            let corpus = directory.appending(path: "shared/corpus/compose")
             if let paths = try? FileManager.default.subpathsOfDirectory(atPath: corpus.path) {
                 return paths.filter { $0.hasSuffix(".yaml") }.sorted().map { corpus.appending(path: $0).path }
             }
-            folder = folder.deletingLastPathComponent()
+            directory = directory.deletingLastPathComponent()
         }
         print("SKIPPED: real compose files: shared/corpus/compose isn't beside the project")
         return []
@@ -25,14 +25,14 @@ struct ComposeCorpusTests {
     static func plan(
         _ path: String, variables: [String: String] = [:], read: ((String) -> [UInt8]?)? = nil
     ) throws(FileNote) -> ComposePlan {
-        let surroundings = ComposeProject.Surroundings(
+        let surroundings = ComposeProject.ReaderContext(
             variables: variables, profiles: ["*"], name: "corpus", home: "/",
             tree: { (source) throws(FileNote) in
                 let bytes = read?(source.path) ?? (try? FileContent.read(source.path, atMost: 1 << 20)) ?? []
                 return try ComposeDocument.read(bytes, source)
             }, read: { path in (try? String(contentsOfFile: path, encoding: .utf8)) })
-        let folder = FilePath.folder(of: path)
-        let project = try ComposeProject([path], folder: folder, surroundings)
+        let directory = FilePath.directory(of: path)
+        let project = try ComposeProject([path], directory: directory, surroundings)
         return ComposePlan(project, surroundings, host: ComposeFiles.host)
     }
 

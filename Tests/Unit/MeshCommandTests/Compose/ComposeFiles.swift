@@ -6,15 +6,15 @@ import Workloads
 
 /// A project of texts, planned without any file of the host's.
 enum ComposeFiles {
-    static let folder = "/srv/shop"
+    static let directory = "/srv/shop"
 
-    static func surroundings(
+    static func readerContext(
         _ files: [String: String], variables: [String: String] = [:], profiles: Set<String> = []
-    ) -> ComposeProject.Surroundings {
+    ) -> ComposeProject.ReaderContext {
         func text(_ path: String) -> String? {
-            files[path.hasPrefix(folder + "/") ? String(path.dropFirst(folder.count + 1)) : path]
+            files[path.hasPrefix(directory + "/") ? String(path.dropFirst(directory.count + 1)) : path]
         }
-        return ComposeProject.Surroundings(
+        return ComposeProject.ReaderContext(
             variables: variables, profiles: profiles, home: "/srv/ann",
             tree: { (source) throws(FileNote) in
                 guard let text = text(source.path) else {
@@ -36,8 +36,9 @@ enum ComposeFiles {
         _ files: [String: String], _ paths: [String] = ["compose.yaml"], variables: [String: String] = [:],
         profiles: Set<String> = []
     ) throws(FileNote) -> ComposePlan {
-        let surroundings = surroundings(files, variables: variables, profiles: profiles)
-        let project = try ComposeProject(paths.map { "\(folder)/\($0)" }, folder: folder, surroundings)
+        let surroundings = readerContext(files, variables: variables, profiles: profiles)
+        let project = try ComposeProject(
+            paths.map { "\(directory)/\($0)" }, directory: directory, surroundings)
         return ComposePlan(project, surroundings, host: host)
     }
 

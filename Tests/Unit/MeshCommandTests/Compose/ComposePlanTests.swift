@@ -57,11 +57,11 @@ struct ComposePlanTests {
         #expect(web.names.map(\.spelling) == ["database=shop/db-1", "pg=shop/db-1", "other=shop/db"])
         let database = try #require(plan.workloads.first { $0.service == "db_1" })
         #expect(database.configuration.egress.isEmpty && database.configuration.restart == .never)
-        #expect(database.patience == .seconds(90))
+        #expect(database.stopTimeout == .seconds(90))
         #expect(database.configuration.health?.restarts == false)
-        #expect(database.configuration.place.count == .number(2))
-        #expect(database.configuration.place.reserve.processors == 500)
-        #expect(database.configuration.place.conditions.map(\.spelling) == ["disk=ssd", "host!=a"])
+        #expect(database.configuration.placement.count == .number(2))
+        #expect(database.configuration.placement.reserve.processors == 500)
+        #expect(database.configuration.placement.conditions.map(\.spelling) == ["disk=ssd", "host!=a"])
     }
 
     @Test(

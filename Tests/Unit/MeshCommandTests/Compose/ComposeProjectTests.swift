@@ -41,7 +41,7 @@ import Workloads
         #expect(plan.fate("services.web.labels") == nil)
     }
 
-    @Test("services extend others, and projects include others, each with paths from its own folder")
+    @Test("services extend others, and projects include others, each with paths from its own directory")
     func parts() throws {
         let plan = try ComposeFiles.plan(
             [
@@ -95,7 +95,8 @@ import Workloads
             "c.yaml": "services: {db: {image: pg, command: x, volumes: [/data]}}",
         ])
         #expect(plan.refusals == [])
-        let (db, copy) = (try #require(plan.configuration("db")), try #require(plan.configuration("copy")))
+        let db = try #require(plan.configuration("db"))
+        let copy = try #require(plan.configuration("copy"))
         #expect(db.publish.map(\.spelling) == ["5432"] && db.command == [] && db.image.volumes.count == 1)
         #expect(copy.image.name == "pg:latest" && copy.publish == [] && copy.command == ["x"])
     }
@@ -162,7 +163,7 @@ import Workloads
         #expect(key?.error.what.contains("key is more than a text") == true)
     }
 
-    @Test("a project is called as it says, as COMPOSE_PROJECT_NAME says, or as its folder is")
+    @Test("a project is called as it says, as COMPOSE_PROJECT_NAME says, or as its directory is")
     func names() throws {
         let file = [
             "compose.yaml": "name: \"${N:-a}_b\"\nservices: {web: {image: \"$COMPOSE_PROJECT_NAME\"}}"

@@ -17,9 +17,10 @@ struct ComposeSharingTests {
               b: {build: {context: web, dockerfile: ../D, additional_contexts: {s: ./shared, a: "service:a"}}}
             """)
         #expect(plan.refusals == [])
-        let (a, b) = (try #require(plan.workloads[0].build), try #require(plan.workloads[1].build))
+        let a = try #require(plan.workloads[0].build)
+        let b = try #require(plan.workloads[1].build)
         #expect(a.context == "/srv/shop" && a.target == "dev" && a.options == [])
-        #expect(b.dockerfile == "/srv/shop/D" && b.folders == ["s": "/srv/shop/shared"])
+        #expect(b.dockerfile == "/srv/shop/D" && b.directories == ["s": "/srv/shop/shared"])
         #expect(b.images == ["a": "shop-a:latest"])
     }
 
@@ -84,7 +85,7 @@ struct ComposeSharingTests {
             workload.networks.map(\.isNamed) == [false, true, true]
                 && workload.networks[1].aliases == ["a", "c", "x"])
         let plain = WorkloadSpec(
-            workload: workload.configuration.workload, configuration: [], source: "", folder: "/")
+            workload: workload.configuration.workload, configuration: [], source: "", directory: "/")
         var spec = plain
         spec.networks = workload.networks
         #expect(

@@ -35,7 +35,8 @@ struct IgnoredSettingTests {
 
     @Test("so is one at the top, on a volume or a network, in an override or in an included file")
     func elsewhere() throws {
-        let (db, own) = ("services: {db: {image: a}}\n", "x-mesh: {copies: 2}")
+        let db = "services: {db: {image: a}}\n"
+        let own = "x-mesh: {copies: 2}"
         #expect(
             try ignored([
                 "compose.yaml": db + "\(own)\nvolumes: {data: {\(own)}}\nnetworks: {net: {\(own)}}\n"
@@ -95,7 +96,7 @@ struct IgnoredSettingTests {
         let workloads = try configs.enumerated().map { number, lines in
             let text = "mesh: 1\nworkload: w\(number)\nimage: no-such-image\n\(lines)\n"
             let compiled = try ConfigurationCompiler.compile(Array(text.utf8), file: "w.yaml")
-            return AppliedWorkload(compiled.configuration, source: "/w.yaml", folder: "/")
+            return AppliedWorkload(compiled.configuration, source: "/w.yaml", directory: "/")
         }
         return IgnoredSettings.gaps(in: workloads, isInDomain: true, .current()).values.joined().map(\.what)
     }

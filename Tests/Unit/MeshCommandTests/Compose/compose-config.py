@@ -14,7 +14,7 @@ from compose.config import config as composed  # noqa: E402
 from compose.config.environment import Environment  # noqa: E402
 from compose.config.serialize import serialize_config  # noqa: E402
 
-# Folders to build from needn't be there.
+# Directories to build from needn't be there.
 composed.validate_paths = lambda service: None
 
 for line in sys.stdin:

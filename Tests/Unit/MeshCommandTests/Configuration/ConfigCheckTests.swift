@@ -9,14 +9,15 @@ import Workloads
 
 @Suite struct ConfigCheckTests {
     /// What `mesh config check` says of a file with this text.
-    private func check(_ text: String, _ options: String...) throws -> Answer {
+    private func check(_ text: String, _ options: String...) throws -> CommandOutput {
         let file = FileManager.default.temporaryDirectory.appending(path: "\(UUID().uuidString).yaml")
         try text.write(to: file, atomically: true, encoding: .utf8)
         defer { try? FileManager.default.removeItem(at: file) }
         let path = file.path(percentEncoded: false)
-        let verb = try Mesh.parseAsRoot(["config", "check", path, "--trust-domain", "example.org"] + options)
-        let answer = try #require(verb as? ConfigCheck).answer()
-        return Answer(text: answer.text.replacing(path, with: "FILE"), exitCode: answer.exitCode)
+        let subcommand = try Mesh.parseAsRoot(
+            ["config", "check", path, "--trust-domain", "example.org"] + options)
+        let answer = try #require(subcommand as? ConfigCheck).answer()
+        return CommandOutput(text: answer.text.replacing(path, with: "FILE"), exitCode: answer.exitCode)
     }
 
     @Test("a workload's, a node's and a policy's file are told apart, and each is checked as what it is")

@@ -142,8 +142,8 @@ import Workloads
             read.names.map(\.spelling) == [
                 "database=default/db", "api.example.com=other/api", "printer=192.0.2.7",
             ])
-        #expect(read.place.count == .number(3) && read.place.reserve.processors == 500)
-        #expect(read.place.conditions.map(\.spelling) == ["host=a", "host!=b", "disk=ssd", "zone!=x"])
+        #expect(read.placement.count == .number(3) && read.placement.reserve.processors == 500)
+        #expect(read.placement.conditions.map(\.spelling) == ["host=a", "host!=b", "disk=ssd", "zone!=x"])
         #expect(try compile(YAMLText.file(read)) == read)
         #expect(try WorkloadConfiguration(canonical: read.encoded()) == read)
     }

@@ -19,7 +19,7 @@ import Workloads
         """
 
     @Test(
-        "all is each device of a kind, a later folder holds, and a broken file matters only to a missed device"
+        "all is each device of a kind, a later directory holds, and a broken file matters only to a missed device"
     )
     func catalog() throws {
         let mesh = FakeMesh()
@@ -28,14 +28,14 @@ import Workloads
         _ = try mesh.write(
             "cdiVersion: 0.5.0\nkind: vendor.example/gpu\ndevices: [{name: 0, containerEdits: {env: [LATER=1]}}]",
             to: "run/gpu.yaml")
-        let first = DeviceCatalog([mesh.folder + "/etc"])
+        let first = DeviceCatalog([mesh.directory + "/etc"])
         let all = first.edits(of: ["vendor.example/gpu=all"])
         #expect(all.nodes == [.init("/dev/gpu0", at: "/dev/gpu0"), .init("/dev/card1", at: "/dev/gpu1")])
         #expect(all.groups == [44] && all.environment == ["A=b"] && all.readOnlyMounts.count == 1)
         #expect(all.notes == ["the device's hook /bin/scrub isn't run"] && all.failure.isEmpty)
         #expect(DeviceEdits(canonical: all.encoded()) == all)
         #expect(first.edits(of: ["other.example/gpu=0"]).failure.contains("broken.yaml:"))
-        let both = DeviceCatalog([mesh.folder + "/etc", mesh.folder + "/run"]).edits(of: ["gpu=0"])
+        let both = DeviceCatalog([mesh.directory + "/etc", mesh.directory + "/run"]).edits(of: ["gpu=0"])
         #expect(both.environment == ["LATER=1"] && both.nodes.isEmpty)
     }
 

@@ -13,7 +13,9 @@ import Workloads
         _ name: String = "web", _ state: DockerContainer.State = .running, run: Int = 1, restarts: Int = 0
     ) throws -> DockerContainer {
         var container = DockerContainer(Slot(try WorkloadName(namespace: "shop", name: name)))
-        (container.state, container.run, container.restarts) = (state, run, restarts)
+        container.state = state
+        container.run = run
+        container.restarts = restarts
         container.ownLabels = ["tier=\(name)"]
         return container
     }
@@ -23,9 +25,11 @@ import Workloads
         func actions(_ old: DockerContainer?, _ new: DockerContainer?) -> [String] {
             DockerEvents.changes(from: old.map { [$0] } ?? [], to: new.map { [$0] } ?? []).map(\.action)
         }
-        let (web, failed) = (try Self.container(), try Self.container("web", .restarting, run: 0))
+        let web = try Self.container()
+        let failed = try Self.container("web", .restarting, run: 0)
         var (healthy, moved) = (web, web)
-        (healthy.health, moved.host) = (.healthy, "b")
+        healthy.health = .healthy
+        moved.host = "b"
         #expect(actions(web, web) == [] && actions(healthy, healthy) == [] && actions(failed, failed) == [])
         #expect(actions(nil, web) == ["create", "start"] && actions(web, nil) == ["die", "destroy"])
         #expect(actions(web, try Self.container(run: 2)) == ["die", "start"])
@@ -56,7 +60,7 @@ import Workloads
 
     @Test("a filter that isn't known is refused", arguments: ["[", #"{"volume":["a"]}"#])
     func unknownFilters(text: String) {
-        #expect(throws: Complaint.self) { try DockerFilters(text, known: DockerFilters.ofContainers) }
+        #expect(throws: CommandError.self) { try DockerFilters(text, known: DockerFilters.ofContainers) }
     }
 
     @Test("labels go into specs only beside the socket, and are no part of a version")
@@ -71,7 +75,7 @@ import Workloads
             #expect(try plan(socket).last == ["x=1", "com.docker.compose.service=b"])
         }
         var spec = WorkloadSpec(
-            workload: try Self.container().slot.workload, configuration: [], source: "", folder: "/")
+            workload: try Self.container().slot.workload, configuration: [], source: "", directory: "/")
         let version = spec.version(turn: 0)
         spec.labels = ["x=1"]
         #expect(try WorkloadSpec(canonical: spec.encoded()) == spec && spec.version(turn: 0) == version)

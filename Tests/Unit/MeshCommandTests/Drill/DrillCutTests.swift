@@ -3,7 +3,7 @@ import Testing
 @testable import HostSupport
 
 @Suite struct DrillCutTests {
-    private func drill(_ reply: FakeSidecar.Reply, _ arguments: String...) throws -> Answer {
+    private func drill(_ reply: FakeSidecar.Reply, _ arguments: String...) throws -> CommandOutput {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/drill": reply])
         return try mesh.answer(["drill", "cut", "web"] + arguments)
@@ -30,8 +30,8 @@ import Testing
     @Test("a byte after a cut is a failure, and so is a sidecar that can't")
     func failures() throws {
         #expect(try drill(.init(200, DrillCutTests.told(1))).exitCode == 1)
-        let complaint = #expect(throws: Complaint.self) { try drill(.init(409, "a drill is under way")) }
-        #expect(complaint?.what.contains("a drill is under way") == true)
-        #expect(throws: Complaint.self) { try drill(.init(200, #"{"samples_ns":[]}"#)) }
+        let failure = #expect(throws: CommandError.self) { try drill(.init(409, "a drill is under way")) }
+        #expect(failure?.what.contains("a drill is under way") == true)
+        #expect(throws: CommandError.self) { try drill(.init(200, #"{"samples_ns":[]}"#)) }
     }
 }

@@ -125,7 +125,7 @@ import Testing
     }
 
     @Test("the table, JSON, and one workload's edges come from files and admin sockets")
-    func verb() throws {
+    func subcommand() throws {
         let mesh = FakeMesh()
         let records = RecordFixture.lines([RecordFixture(), Self.close("outbound", sent: 1234, received: 5)])
         _ = try mesh.write(RecordFixture.file(records), to: "state/records/default/client/aaaa.jsonl")

@@ -108,7 +108,7 @@ import Testing
         let json = try mesh.answer("explain", "client", "channel:orders.new", "--json").text
         #expect(json.contains(#""channel":"orders.new""#), "\(json)")
         for wrong in ["channel:", "channel:@web", "channel:a@", "channel:a@b/c/d", "channel:a@client"] {
-            #expect(throws: Complaint.self, "\(wrong)") { try mesh.answer("explain", "client", wrong) }
+            #expect(throws: CommandError.self, "\(wrong)") { try mesh.answer("explain", "client", wrong) }
         }
         // A workload may have that name.
         #expect(
@@ -199,8 +199,9 @@ import Testing
         arguments: ["web", "web:0", "web:x", "a/b/c:1", "x.y.z.mesh:1"])
     func wrong(_ to: String) {
         let mesh = FakeMesh()
-        #expect(#expect(throws: Complaint.self) { try mesh.answer("explain", "client", to) }?.exitCode == 64)
         #expect(
-            #expect(throws: Complaint.self) { try mesh.answer("explain", "x_", "web:1") }?.exitCode == 64)
+            #expect(throws: CommandError.self) { try mesh.answer("explain", "client", to) }?.exitCode == 64)
+        #expect(
+            #expect(throws: CommandError.self) { try mesh.answer("explain", "x_", "web:1") }?.exitCode == 64)
     }
 }

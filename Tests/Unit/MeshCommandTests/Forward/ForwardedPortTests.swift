@@ -31,10 +31,10 @@ import Testing
             "*:1:db:5432", "::1:80:db:5432", "80/udp:db:5432",
         ])
     func wrong(text: String) throws {
-        let complaint = #expect(throws: Complaint.self) {
+        let failure = #expect(throws: CommandError.self) {
             try ForwardedPort(parsing: text, namespace: "default")
         }
-        #expect(complaint?.exitCode == 64)
+        #expect(failure?.exitCode == 64)
     }
 
     @Test("without a port of its own it gets the first free one; a taken one is refused with what to do")
@@ -45,7 +45,7 @@ import Testing
         defer { close(second.listener) }
         #expect(first.port >= 47311 && second.port > first.port)
         #expect(second.place == "127.0.0.1:\(second.port)")
-        let taken = #expect(throws: Complaint.self) {
+        let taken = #expect(throws: CommandError.self) {
             try OpenedPort(try ForwardedPort(parsing: "\(first.port):db:1", namespace: "default"))
         }
         #expect(taken?.description.contains("ss -lnp") == true)

@@ -8,7 +8,7 @@ import Testing
 struct NodeFileTests {
     private func added(_ text: String?, listen: [String] = [], seeds: [String] = []) throws -> String {
         let mesh = FakeMesh()
-        let file = mesh.folder + "/config/node.yaml"
+        let file = mesh.directory + "/config/node.yaml"
         if let text { _ = try mesh.write(text, to: "config/node.yaml") }
         try NodeFile.add(listen: listen, seeds: seeds, to: file)
         return String(decoding: try FileContent.read(file, atMost: 9_999), as: UTF8.self)
@@ -51,11 +51,11 @@ struct NodeFileTests {
 
     @Test("a file in another style isn't touched, and its owner is told the lines")
     func style() throws {
-        let complaint = #expect(throws: Complaint.self) {
+        let failure = #expect(throws: CommandError.self) {
             try added("{mesh: 1, seeds: [\"a.example:7400\"]}\n", seeds: ["192.0.2.7:7400"])
         }
-        #expect(complaint?.fix.contains("seeds: [\"a.example:7400\", \"192.0.2.7:7400\"]") == true)
-        let broken = #expect(throws: Complaint.self) { try added("mesh: 1\nsead: x\n", seeds: ["a:1"]) }
+        #expect(failure?.fix.contains("seeds: [\"a.example:7400\", \"192.0.2.7:7400\"]") == true)
+        let broken = #expect(throws: CommandError.self) { try added("mesh: 1\nsead: x\n", seeds: ["a:1"]) }
         #expect(broken?.what.contains("node.yaml:2") == true)
     }
 }

@@ -17,7 +17,8 @@ struct VolumeCopiesTests {
         hostStatus.volumes = ["shop/data"]
         hostStatus.details.volumeTimes["shop/data"] = time
         if runs {
-            hostStatus.claims[Slot(database)] = HostStatus.Assignment(epoch: 1, version: 1, standing: .ready)
+            hostStatus.assignments[Slot(database)] = HostStatus.Assignment(
+                epoch: 1, version: 1, standing: .ready)
         }
         return hostStatus
     }
@@ -70,15 +71,17 @@ struct VolumeCopiesTests {
         #expect(copies.typedAge(of: copy) == typed)
         #expect(try copies.isAccepted(copy, by: typed))
         #expect(try copies.isAccepted(copy, by: "1s") == (seconds <= 1))
-        #expect(throws: Complaint.self) { try copies.isAccepted(copy, by: "soon") }
+        #expect(throws: CommandError.self) { try copies.isAccepted(copy, by: "soon") }
     }
 
     private func holder(_ host: String, from source: String, epoch: UInt64 = 0, at time: UInt64) -> HostStatus
     {
         var record = VolumeRecord(volumes: ["shop/data"], epoch: epoch)
-        (record.source, record.time) = (source, time * 1_000)
+        record.source = source
+        record.time = time * 1_000
         var hostStatus = HostStatus(host: host, begun: 1)
-        (hostStatus.details.volumeRecords, hostStatus.details.copiesVolumes) = ([record], true)
+        hostStatus.details.volumeRecords = [record]
+        hostStatus.details.copiesVolumes = true
         return hostStatus
     }
 
@@ -115,9 +118,12 @@ struct VolumeCopiesTests {
         func member(_ name: String, _ volumes: String...) throws -> VolumeGroup.Member {
             var spec = WorkloadSpec(
                 workload: try WorkloadName(namespace: "shop", name: name), configuration: [], source: "",
-                folder: "/")
-            (spec.volumes, spec.place.home) = (volumes.map { "shop/" + $0 }, "a")
-            spec.place.conditions = [PlaceSettings.Condition(label: "host", value: "barred", isWanted: false)]
+                directory: "/")
+            spec.volumes = volumes.map { "shop/" + $0 }
+            spec.placement.home = "a"
+            spec.placement.conditions = [
+                PlacementSettings.Condition(label: "host", value: "barred", isWanted: false)
+            ]
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }
         let groups = VolumeGroup.all(of: [
@@ -136,9 +142,10 @@ struct VolumeCopiesTests {
 
     @Test("copies are from 1 to 5, and travel in orders")
     func setting() throws {
-        var place = PlaceSettings()
-        (place.data.copies, place.data.epoch) = (try DataSettings.copies("\(Limits.volumeCopiesMaximum)"), 3)
-        #expect(try PlaceSettings(place.item) == place)
+        var placement = PlacementSettings()
+        placement.data.copies = try DataSettings.copies("\(Limits.volumeCopiesMaximum)")
+        placement.data.epoch = 3
+        #expect(try PlacementSettings(placement.item) == placement)
         for text in ["0", "6", "two"] { #expect((try? DataSettings.copies(text)) == nil) }
     }
 }

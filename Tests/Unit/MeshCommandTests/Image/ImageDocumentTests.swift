@@ -48,9 +48,9 @@ import Workloads
     func troubles(said: String, expected: String) throws {
         let source = ImageSource(of: try ImageName(parsing: "r.example/x:1"))
         let line = "time=\"2026-01-01T00:00:00Z\" level=fatal msg=\"\(said)\"\n"
-        let complaint = "\(ImageTrouble.complaint(line, source))"
-        #expect(complaint.contains(expected), "\(complaint)")
-        #expect(!complaint.contains("level=fatal"), "\(complaint)")
+        let failure = "\(ImageToolErrors.failure(line, source))"
+        #expect(failure.contains(expected), "\(failure)")
+        #expect(!failure.contains("level=fatal"), "\(failure)")
     }
 
     @Test(
@@ -74,7 +74,7 @@ import Workloads
             #expect(try ImageRemove.find(text, among: [web, other]) == [web], "\(text)")
         }
         #expect(try ImageRemove.find("ababab", among: [web, other]).count == 2)
-        let error = #expect(throws: Complaint.self) {
+        let error = #expect(throws: CommandError.self) {
             try ImageRemove.find("weeb:latest", among: [web, other])
         }
         #expect(error?.fix.contains("web:latest") == true, "\(String(describing: error))")

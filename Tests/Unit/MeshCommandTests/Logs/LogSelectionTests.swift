@@ -27,7 +27,7 @@ struct LogSelectionTests {
         #expect(try names("w*").patterns == ["*/w*"] && names("w*").isGroup)
         #expect(try names("compose.yaml").patterns == ["shop/web", "shop/db"])
         #expect(try !names().patterns.contains("mesh/hosts") && names().patterns.count == 5)
-        #expect(throws: Complaint.self) { try names("db") }
+        #expect(throws: CommandError.self) { try names("db") }
     }
 
     @Test("the quick search never hides a line that the expression matches")

@@ -30,10 +30,10 @@ import Workloads
     private func read(
         last: Int? = nil, since: String? = nil, _ form: OutputPrinter.Form = .text
     ) throws -> (text: String, remarks: String) {
-        let folders = try LogsReport.folders(of: "web", in: mesh.paths)
-        var output = MergedOutput(folders, last: last, since: try since.map { try Logs.time($0, now: 0) })
+        let directories = try LogsReport.directories(of: "web", in: mesh.paths)
+        var output = MergedOutput(directories, last: last, since: try since.map { try Logs.time($0, now: 0) })
         var printer = OutputPrinter(form)
-        while let (line, folder) = output.next() { printer.add(line, from: folder) }
+        while let (line, directory) = output.next() { printer.add(line, from: directory) }
         printer.flush()
         let (text, remarks) = printer.take()
         return (String(decoding: text, as: UTF8.self), remarks)
@@ -69,9 +69,9 @@ import Workloads
 
     @Test("one who follows misses nothing where files are renamed, and says what was gone")
     func followed() throws {
-        let folder = mesh.folder + "/state/logs/default/web/0"
+        let directory = mesh.directory + "/state/logs/default/web/0"
         try write([entry(1, "one")])
-        var reader = OutputReader(try #require(OutputFolder.all(in: mesh.paths).first))
+        var reader = OutputReader(try #require(OutputDirectory.all(in: mesh.paths).first))
         func texts() -> [String] {
             var texts: [String] = []
             while reader.advance(), let line = reader.take() {
@@ -80,14 +80,14 @@ import Workloads
             return texts
         }
         #expect(texts() == ["one"])
-        let file = open(folder + "/output.log", O_WRONLY | O_APPEND)
+        let file = open(directory + "/output.log", O_WRONLY | O_APPEND)
         #expect(writeAll(file, Array(entry(2, "two").utf8)))
         close(file)
-        rename(folder + "/output.log", folder + "/output.log.2")
+        rename(directory + "/output.log", directory + "/output.log.2")
         try write([entry(3, "three")], to: "0/output.log.1")
         try write([entry(4, "four")])
         #expect(texts() == ["two", "three", "four"] && !reader.hasMissed)
-        for name in entries(of: folder) { unlink("\(folder)/\(name)") }
+        for name in entries(of: directory) { unlink("\(directory)/\(name)") }
         try write([entry(9, "nine")])
         #expect(texts() == ["nine"] && reader.hasMissed)
     }
@@ -96,12 +96,12 @@ import Workloads
     func missing() throws {
         try write([entry(1, "one")])
         mesh.start("default/other")
-        AdminClient.$patience.withValue(60_000) {
+        AdminClient.$timeout.withValue(60_000) {
             for (name, fix) in [("wep", "did you mean web?"), ("other", "--log 10mb")] {
-                let complaint = #expect(throws: Complaint.self) {
-                    try LogsReport.folders(of: name, in: mesh.paths)
+                let failure = #expect(throws: CommandError.self) {
+                    try LogsReport.directories(of: name, in: mesh.paths)
                 }
-                #expect(complaint?.fix.contains(fix) == true, "\(name)")
+                #expect(failure?.fix.contains(fix) == true, "\(name)")
             }
         }
         #expect(throws: (any Error).self) { try Mesh.parseAsRoot(["logs", "web", "--since", "soon"]) }

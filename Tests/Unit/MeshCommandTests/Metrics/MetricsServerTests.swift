@@ -30,6 +30,6 @@ import Testing
             "9464", "localhost:9464", "127.0.0.1:0", "127.0.0.1:99999", "203.0.113.1:9464",
         ])
     func addresses(address: String) {
-        #expect(throws: Complaint.self) { try MetricsServer(address) }
+        #expect(throws: CommandError.self) { try MetricsServer(address) }
     }
 }

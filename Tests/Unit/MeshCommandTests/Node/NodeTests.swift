@@ -9,7 +9,7 @@ import Workloads
 
 /// A node that answers each message as it is told to, or ends.
 private func startNode(_ mesh: FakeMesh, _ answer: @escaping @Sendable (ClientMessage) -> [UInt8]?) throws {
-    mkdir(mesh.folder + "/node", 0o700)
+    mkdir(mesh.directory + "/node", 0o700)
     let listener = try listeningSocket(mesh.paths.topicsSocket)
     Thread.detachNewThread {
         let connection = accept(listener, nil, nil)
@@ -65,7 +65,7 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
         let mesh = FakeMesh()
         #expect(try mesh.answer("node", "status").exitCode == 1)
         #expect(try mesh.answer("node", "status", "--json").text == "{\"running\":false}\n")
-        #expect(try mesh.answer("node", "stop") == Answer(text: "no node ran\n"))
+        #expect(try mesh.answer("node", "stop") == CommandOutput(text: "no node ran\n"))
     }
 
     @Test("reload waits for the node's word, past what else it says, and quotes a refusal")
@@ -78,8 +78,8 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
         #expect(try mesh.answer("node", "reload").text == "the node has taken its config file over\n")
         let other = FakeMesh()
         try startNode(other) { _ in framed(.refused("node.yaml:2: wrong")) }
-        let complaint = #expect(throws: Complaint.self) { try other.answer("node", "reload") }
-        #expect(complaint?.what == "the node refuses: node.yaml:2: wrong")
+        let failure = #expect(throws: CommandError.self) { try other.answer("node", "reload") }
+        #expect(failure?.what == "the node refuses: node.yaml:2: wrong")
     }
 
     @Test("stop waits until the node has closed, past what else it says")
@@ -93,8 +93,8 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
     func refuses() throws {
         let mesh = FakeMesh()
         try startNode(mesh) { _ in framed(.refused("only user 0 may")) }
-        let complaint = #expect(throws: Complaint.self) { try mesh.answer("node", "stop") }
-        #expect(complaint?.what == "the node refuses to end: only user 0 may")
+        let failure = #expect(throws: CommandError.self) { try mesh.answer("node", "stop") }
+        #expect(failure?.what == "the node refuses to end: only user 0 may")
     }
 
     @Test(
@@ -105,14 +105,14 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
     func malformed(bytes: [UInt8]) throws {
         let mesh = FakeMesh()
         try startNode(mesh) { _ in bytes }
-        #expect(throws: Complaint.self) { try mesh.answer("node", "status") }
+        #expect(throws: CommandError.self) { try mesh.answer("node", "status") }
     }
 
     @Test("an answer that is cut off is silence while the node stays, and malformed once it has gone")
     func cutOff() throws {
         let mesh = FakeMesh()
         try startNode(mesh) { $0 == .status ? [0, 0, 0, 9, 1] : nil }
-        guard let client = try NodeQuestion(mesh.paths) else { throw Complaint("no node", fix: "start it") }
+        guard let client = try NodeQuery(mesh.paths) else { throw CommandError("no node", fix: "start it") }
         client.send(.status)
         #expect(client.receive(within: 0) == .silence)
         client.send(.stop)

@@ -15,7 +15,7 @@ import Testing
          "accepts":[]}
         """
 
-    private func ping(_ reply: FakeSidecar.Reply, _ arguments: String...) throws -> Answer {
+    private func ping(_ reply: FakeSidecar.Reply, _ arguments: String...) throws -> CommandOutput {
         let mesh = FakeMesh()
         mesh.start("default/client", ["/ping": reply])
         return try mesh.answer(["ping"] + arguments)
@@ -79,9 +79,9 @@ import Testing
         let silent = #"{"state":"not announced","announced_at":[],"accepts":[]}"#
         let answer = try ping(.init(200, silent), "web")
         #expect(answer.exitCode == 1 && answer.text.contains("it doesn't announce itself"))
-        #expect(throws: Complaint.self) { try ping(.init(404, "neither"), "web") }
+        #expect(throws: CommandError.self) { try ping(.init(404, "neither"), "web") }
         #expect(try ping(.init(404, "neither"), "web", "--from", "client").exitCode == 1)
-        #expect(throws: Complaint.self) { try ping(.init(200, denied), "client") }
+        #expect(throws: CommandError.self) { try ping(.init(200, denied), "client") }
     }
 
     @Test("the namespace is the asking workload's where none is given")

@@ -53,7 +53,9 @@ import Workloads
         #expect(policy.mode == .audit && policy.unmatched == .configs && policy.discovery == .internet)
         #expect(policy.freshnessKeys == [PolicyCompilerTests.key])
         try #require(policy.rules.count == 3 && policy.revocations.count == 4 && policy.locks.count == 2)
-        let (first, second, third) = (policy.rules[0], policy.rules[1], policy.rules[2])
+        let first = policy.rules[0]
+        let second = policy.rules[1]
+        let third = policy.rules[2]
         #expect(first.action == .deny && first.ports == [80, 443] && first.protocol == .tcp)
         #expect(first.to.patterns.map(\.description) == ["shop/web", "*/db"])
         #expect(second.from.labels == ["tier": "gold"] && second.from.versions == ["1.10"])
@@ -154,7 +156,7 @@ import Workloads
             ("mesh-policy: 1\nfreshness: {keys: [abc]}\n", "p.yaml:2: keys holds \"abc\", which isn't a key"),
             ("mesh-policy: 1\nmode: audit\nmode: audit\n", "appears more than once"),
         ])
-    func complains(_ text: String, _ said: String) {
+    func printsErrors(_ text: String, _ said: String) {
         let failure = #expect(throws: ConfigurationFailure.self) { try compile(text) }
         #expect(failure?.description.contains(said) == true, "\(failure.map { "\($0)" } ?? "no complaint")")
     }
@@ -194,14 +196,14 @@ import Workloads
     }
 
     @Test("spans are read in their units, up to a year")
-    func spans() throws {
+    func durations() throws {
         for (text, seconds) in [
             ("90s", 90), ("10m", 600), ("2h", 7200), ("7d", 604_800), ("365d", 31_536_000),
         ] {
-            #expect(try PolicyGrammar.span(text) == .seconds(UInt64(seconds)))
+            #expect(try PolicyGrammar.duration(text) == .seconds(UInt64(seconds)))
         }
         for text in ["", "s", "0s", "-1s", "1w", "366d", "1.5h", "1h30m", "٣s"] {
-            #expect(throws: ConfigurationError.self) { try PolicyGrammar.span(text) }
+            #expect(throws: ConfigurationError.self) { try PolicyGrammar.duration(text) }
         }
     }
 }

@@ -110,7 +110,7 @@ private struct SignedSeries {
         #expect(json["certificates"].integer == 4 && json["signers"].list.count == 1)
     }
 
-    @Test("lines written anew with a fitting chain are found by the next signature")
+    @Test("lines rewritten with a fitting chain are found by the next signature")
     func rewritten() throws {
         var series = SignedSeries()
         series.sign(.begin)
@@ -179,12 +179,12 @@ private struct SignedSeries {
 
     @Test("a signature of another instance, or over another's records, is found")
     func otherSigner() throws {
-        let stranger = InstanceID([UInt8](repeating: 1, count: 16))!
+        let outsider = InstanceID([UInt8](repeating: 1, count: 16))!
         var series = SignedSeries()
         series.sign(.begin)
         series.add(1)
-        series.renew(instance: stranger)
-        series.sign(.end, instance: stranger)
+        series.renew(instance: outsider)
+        series.sign(.end, instance: outsider)
         #expect(try verdict(series).findings == ["3 other-signer"])
         series = SignedSeries()
         series.renew(of: "someone")

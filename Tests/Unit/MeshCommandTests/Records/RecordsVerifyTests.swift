@@ -12,7 +12,7 @@ import Testing
 
     /// The verdict on one file of these lines, as JSON.
     private func verdict(_ content: String, older: [Int: String] = [:], lines: Int? = nil) throws -> (
-        answer: Answer, series: JSON
+        answer: CommandOutput, series: JSON
     ) {
         let mesh = FakeMesh()
         _ = try mesh.write(content, to: RecordsVerifyTests.name)
@@ -53,9 +53,9 @@ import Testing
         #expect(try findings(RecordFixture.file(lines)) == [])
         #expect(try findings("") == [])
         let mesh = FakeMesh()
-        #expect(try mesh.answer("records", "verify") == Answer(text: "There are no records.\n"))
-        let complaint = #expect(throws: Complaint.self) { try mesh.answer("records", "verify", "web") }
-        #expect(complaint?.exitCode == 2)
+        #expect(try mesh.answer("records", "verify") == CommandOutput(text: "There are no records.\n"))
+        let failure = #expect(throws: CommandError.self) { try mesh.answer("records", "verify", "web") }
+        #expect(failure?.exitCode == 2)
         _ = try mesh.write(RecordFixture.file(lines), to: RecordsVerifyTests.name)
         let text = try mesh.answer("records", "verify").text
         #expect(text == "default/web (3f9a01c2): 5 lines in 1 file, intact\n")
@@ -93,15 +93,15 @@ import Testing
     }
 
     @Test("each byte of a line matters", arguments: [0, 1, 4])
-    func changed(_ place: Int) throws {
+    func changed(_ position: Int) throws {
         let lines = RecordFixture.lines(RecordFixture.some(5))
-        let bytes = Array(lines[place].utf8)
+        let bytes = Array(lines[position].utf8)
         for index in bytes.indices.filter({ $0 % 7 == 0 }) + [bytes.count - 70, bytes.count - 1] {
             var edited = bytes
             edited[index] ^= 1
             var copy = lines
-            copy[place] = String(decoding: edited, as: UTF8.self)
-            #expect(try !findings(RecordFixture.file(copy)).isEmpty, "byte \(index) of line \(place + 1)")
+            copy[position] = String(decoding: edited, as: UTF8.self)
+            #expect(try !findings(RecordFixture.file(copy)).isEmpty, "byte \(index) of line \(position + 1)")
         }
     }
 
@@ -159,10 +159,10 @@ import Testing
         let all = RecordFixture.lines(RecordFixture.some(5))
         let parts = [String(all[3].prefix(99))] + all[3...]
         #expect(try findings(RecordFixture.file(Array(all[..<3]) + parts)) == ["4 torn"])
-        // Or begins anew right behind it.
-        let anew = RecordFixture.file(RecordFixture.lines(RecordFixture.some(2)))
-        #expect(try findings(content + anew) == ["4 torn"])
-        #expect(try findings(RecordFixture.file(lines) + anew) == ["4 begun-anew"])
+        // Or begins again right behind it.
+        let rewritten = RecordFixture.file(RecordFixture.lines(RecordFixture.some(2)))
+        #expect(try findings(content + rewritten) == ["4 torn"])
+        #expect(try findings(RecordFixture.file(lines) + rewritten) == ["4 begun-anew"])
     }
 
     @Test("garbage and lines without end are named, and memory stays bounded")
@@ -181,7 +181,9 @@ import Testing
     @Test("the chain goes on over rotated files, the oldest first")
     func rotated() throws {
         let lines = RecordFixture.lines(RecordFixture.some(9))
-        let (first, second, third) = (lines[..<3], lines[3..<6], lines[6...])
+        let first = lines[..<3]
+        let second = lines[3..<6]
+        let third = lines[6...]
         func file(_ lines: ArraySlice<String>) -> String { RecordFixture.file(Array(lines)) }
         let older = [2: file(first), 1: file(second)]
         #expect(try findings(file(third), older: older) == [])
@@ -216,7 +218,7 @@ import Testing
         let path = try mesh.write("x", to: RecordsVerifyTests.name)
         unlink(path)
         mkdir(path, 0o700)
-        let complaint = #expect(throws: Complaint.self) { try mesh.answer("records", "verify") }
-        #expect(complaint?.exitCode == 2)
+        let failure = #expect(throws: CommandError.self) { try mesh.answer("records", "verify") }
+        #expect(failure?.exitCode == 2)
     }
 }

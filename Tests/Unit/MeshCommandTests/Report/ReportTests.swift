@@ -10,10 +10,11 @@ import Testing
             999_500: "1.0 MB", 23_400_000: "23 MB", Int.max: "9223372 TB",
         ]
         for (count, text) in bytes { #expect(Amount.bytes(count) == text) }
-        let spans = [0: "0s", 59: "59s", 60: "1m00s", 3_599: "59m59s", 3_600: "1h00m", 86_400: "1d"]
-        for (seconds, text) in spans { #expect(Amount.span(seconds: seconds) == text) }
-        #expect(Amount.span(milliseconds: 999) == "999ms")
-        #expect(Amount.bytes(nil) + Amount.span(seconds: nil) + Amount.span(milliseconds: nil) == "---")
+        let durations = [0: "0s", 59: "59s", 60: "1m00s", 3_599: "59m59s", 3_600: "1h00m", 86_400: "1d"]
+        for (seconds, text) in durations { #expect(Amount.duration(seconds: seconds) == text) }
+        #expect(Amount.duration(milliseconds: 999) == "999ms")
+        #expect(
+            Amount.bytes(nil) + Amount.duration(seconds: nil) + Amount.duration(milliseconds: nil) == "---")
     }
 
     @Test(

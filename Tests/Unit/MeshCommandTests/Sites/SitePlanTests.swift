@@ -18,7 +18,7 @@ import Workloads
     private func route(_ workload: String, _ value: String) throws -> SitePlan.Route {
         SitePlan.Route(
             workload: try WorkloadName(argument: workload), scope: .domain,
-            site: try #require(try compiled(value).place.sites.first))
+            site: try #require(try compiled(value).placement.sites.first))
     }
 
     @Test("a site is read as people write it, and printed as a file that says the same")
@@ -64,9 +64,11 @@ import Workloads
               api: {image: a, labels: {traefik.http.routers.a.rule: "Host(`e.org`) && PathPrefix(`/api`)"}}
             """)
         #expect(
-            plan.configuration("web")?.place.sites
-                == (try compiled("{name: [a.org, b.org], port: 3000, from: 10.0.0.0/8}").place.sites))
-        #expect(plan.configuration("old")?.place.sites == [] && plan.configuration("api")?.place.sites == [])
+            plan.configuration("web")?.placement.sites
+                == (try compiled("{name: [a.org, b.org], port: 3000, from: 10.0.0.0/8}").placement.sites))
+        #expect(
+            plan.configuration("old")?.placement.sites == []
+                && plan.configuration("api")?.placement.sites == [])
         #expect(
             plan.offers.map(\.error.fix) == [
                 "add x-mesh: {site: {name: [c.org, d.org], port: 81}}",
@@ -135,7 +137,8 @@ import Workloads
         var routes = [SitePlan.Route](
             repeating: try route("a", "a.org"), count: Limits.configurationListMaximum + 1)
         for index in routes.indices {
-            (routes[index].site.port, routes[index].site.path) = (UInt16(index + 1), "/\(index)")
+            routes[index].site.port = UInt16(index + 1)
+            routes[index].site.path = "/\(index)"
         }
         #expect(SitePlan(routes.dropLast()).conflicts.isEmpty && SitePlan(routes).conflicts.count == 1)
     }
@@ -159,7 +162,7 @@ import Workloads
         ])
     func refusal(_ type: String, _ words: String) throws {
         let order = try #require(CertificateOrder("a.org", in: SitePlan([try route("a", "a.org")])))
-        let what = order.complaint(
+        let what = order.failure(
             "[INFO] …\n[a.org] acme: error: 429 :: urn:ietf:params:acme:error:\(type) :: the detail\n"
         ).what
         #expect(what.contains(words) && what.hasSuffix("(the detail)"))

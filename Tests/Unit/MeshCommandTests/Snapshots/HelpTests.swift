@@ -7,7 +7,7 @@ import Testing
 @Suite struct HelpTests {
     private static var commands: [any ParsableCommand.Type] { CommandList.all().map(\.command) }
 
-    @Test("help is what its snapshot says; MESH_UPDATE_SNAPSHOTS=1 writes it anew")
+    @Test("help is what its snapshot says; MESH_UPDATE_SNAPSHOTS=1 writes it again")
     func snapshot() throws {
         let lists = [["--help"], ["help", "all"]].map {
             "=== mesh \($0.joined(separator: " "))\n" + (CommandList.text(for: $0) ?? "")
@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test(
-        "a verb that has moved into a group is the same under its older spelling",
+        "a command that has moved into a group is the same under its older spelling",
         arguments: [
             ("hosts", "cordon b"), ("hosts", "uncordon b"), ("hosts", "drain b --off --json"),
             ("hosts", "label b disk=ssd"), ("policy", "lock web --ttl 1h"), ("policy", "unlock web"),
@@ -45,7 +45,7 @@ import Testing
     func olderSpelling(_ group: String, _ line: String) throws {
         let words = line.split(separator: " ").map(String.init)
         #expect("\(try Mesh.parseAsRoot(words))" == "\(try Mesh.parseAsRoot([group] + words))")
-        #expect(WrongVerb.complaint(words) == nil)
+        #expect(UnknownCommand.failure(words) == nil)
     }
 
     @Test("every command states its name, since deriving the names would double the time of a start")
@@ -53,7 +53,7 @@ import Testing
         for command in HelpTests.commands { #expect(command.configuration.commandName != nil, "\(command)") }
     }
 
-    @Test("every verb says its exit codes and offers JSON")
+    @Test("every command says its exit codes and offers JSON")
     func conventions() {
         for command in HelpTests.commands where command.configuration.subcommands.isEmpty {
             let help = Mesh.helpMessage(for: command, columns: 100)
@@ -66,7 +66,7 @@ import Testing
         }
     }
 
-    @Test("each shell's completion knows every verb", arguments: [CompletionShell.bash, .zsh, .fish])
+    @Test("each shell's completion knows every command", arguments: [CompletionShell.bash, .zsh, .fish])
     func completion(_ shell: CompletionShell) {
         let script = Mesh.completionScript(for: shell)
         for command in HelpTests.commands {

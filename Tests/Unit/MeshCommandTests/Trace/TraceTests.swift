@@ -58,14 +58,14 @@ import Testing
         #expect(!answer.text.contains("bytes to the callee"))
     }
 
-    @Test("an end that says nothing is named; records of another folder can say it")
+    @Test("an end that says nothing is named; records of another directory can say it")
     func silent() throws {
         let mesh = FakeMesh()
         try write(flow("outbound", sent: 1, received: 2), TraceTests.caller, mesh)
         let answer = try mesh.answer("trace", "0011")
         #expect(answer.exitCode == 3 && answer.text.contains("The callee's records aren't among those here"))
         try write(flow("inbound", sent: 2, received: 1), "copy/default/web/3f9a01c2.jsonl", mesh)
-        #expect(try mesh.answer("trace", "0011", "--records", mesh.folder + "/copy").exitCode == 0)
+        #expect(try mesh.answer("trace", "0011", "--records", mesh.directory + "/copy").exitCode == 0)
     }
 
     @Test("a flow that is open is told by its sidecars too, with its bytes so far")
@@ -88,12 +88,12 @@ import Testing
         var other = RecordFixture()
         other.id = "0011ffffffffffffffffffffffffffff"
         try write([RecordFixture(), other], TraceTests.caller, mesh)
-        let two = #expect(throws: Complaint.self) { try mesh.answer("trace", "0011") }
+        let two = #expect(throws: CommandError.self) { try mesh.answer("trace", "0011") }
         #expect(two?.exitCode == 1 && two?.what.contains("2 flows begin with 0011") == true)
         #expect(try mesh.answer("trace", "0011F").exitCode == 3)
-        #expect(#expect(throws: Complaint.self) { try mesh.answer("trace", "abcd") }?.exitCode == 1)
+        #expect(#expect(throws: CommandError.self) { try mesh.answer("trace", "abcd") }?.exitCode == 1)
         for wrong in ["001", "xyz1", RecordFixture.id + "0"] {
-            #expect(#expect(throws: Complaint.self) { try mesh.answer("trace", wrong) }?.exitCode == 64)
+            #expect(#expect(throws: CommandError.self) { try mesh.answer("trace", wrong) }?.exitCode == 64)
         }
     }
 

@@ -13,13 +13,13 @@ import Workloads
 @Suite struct PolicyKeyTests {
     /// A domain on a disk, with or without its root's key.
     private func domain(_ mesh: FakeMesh, rootHere: Bool) throws -> (bundle: TrustBundle, root: String) {
-        let root = mesh.folder + "/root"
+        let root = mesh.directory + "/root"
         // It works where the root is, and knows no place of its own.
         let make = try #require(
             Mesh.parseAsRoot(["trust", "init", "example.org", "--root", root]) as? TrustInit)
         _ = try make.answer()
-        let bundle = try RootFolder(path: root).bundle()
-        for folder in ["state", "state/trust"] { mkdir("\(mesh.folder)/\(folder)", 0o700) }
+        let bundle = try RootDirectory(path: root).bundle()
+        for directory in ["state", "state/trust"] { mkdir("\(mesh.directory)/\(directory)", 0o700) }
         try Data(bundle.encoded).write(to: URL(fileURLWithPath: mesh.paths.trustBundleFile))
         if rootHere {
             try FileManager.default.copyItem(atPath: root + "/root.key", toPath: mesh.paths.rootKeyFile)
@@ -27,7 +27,7 @@ import Workloads
         return (bundle, root)
     }
 
-    private func keyID(_ answer: Answer) -> String? {
+    private func keyID(_ answer: CommandOutput) -> String? {
         JSON(parsing: Array(answer.text.utf8))?["key_id"].text
     }
 
@@ -42,7 +42,7 @@ import Workloads
         for path in [mesh.paths.policyKeyFile, mesh.paths.policyCertificateFile] {
             #expect(FileStatus(path)?.permissions == 0o600)
         }
-        #expect(FileStatus(mesh.paths.policyFolder)?.permissions == 0o700)
+        #expect(FileStatus(mesh.paths.policyDirectory)?.permissions == 0o700)
         #expect(try keyID(mesh.answer("trust", "policy-key", "--days", "2", "--json")) == keyID(first))
     }
 
@@ -50,9 +50,10 @@ import Workloads
     func offline() throws {
         let mesh = FakeMesh()
         let (_, root) = try domain(mesh, rootHere: false)
-        let (request, grant) = (mesh.folder + "/request", mesh.folder + "/grant")
+        let request = mesh.directory + "/request"
+        let grant = mesh.directory + "/grant"
         let asked = try mesh.answer("trust", "policy-key", "--out", request, "--json")
-        let early = #expect(throws: Complaint.self) { try PolicyKey.installed(mesh.paths) }
+        let early = #expect(throws: CommandError.self) { try PolicyKey.installed(mesh.paths) }
         #expect(early?.what.contains("isn't certified yet") == true)
         var sign = try #require(
             Mesh.parseAsRoot(["trust", "sign", request, "--root", root, "--out", grant, "--json"])
@@ -63,15 +64,15 @@ import Workloads
 
         let other = FakeMesh()
         let (_, otherRoot) = try domain(other, rootHere: false)
-        _ = try other.answer("trust", "policy-key", "--out", other.folder + "/request")
-        let wrongKey = #expect(throws: Complaint.self) {
+        _ = try other.answer("trust", "policy-key", "--out", other.directory + "/request")
+        let wrongKey = #expect(throws: CommandError.self) {
             try other.answer("trust", "policy-key", "--install", grant)
         }
         #expect(wrongKey?.what.contains("it is another key's") == true)
         // The name is the same, the domain isn't.
-        sign.folder = otherRoot
-        sign.out = mesh.folder + "/other"
-        let wrongRoot = #expect(throws: Complaint.self) { try sign.answer() }
+        sign.directory = otherRoot
+        sign.out = mesh.directory + "/other"
+        let wrongRoot = #expect(throws: CommandError.self) { try sign.answer() }
         #expect(wrongRoot?.what.contains("asks for the domain") == true)
     }
 
@@ -83,18 +84,18 @@ import Workloads
         _ = try PolicyKey.installed(mesh.paths)
         let other = FakeMesh()
         let (_, otherRoot) = try domain(other, rootHere: false)
-        #expect(throws: Complaint.self) { try mesh.answer("trust", "policy-key", "--root", otherRoot) }
+        #expect(throws: CommandError.self) { try mesh.answer("trust", "policy-key", "--root", otherRoot) }
     }
 
     @Test("no domain, no key and a key that others can read are said")
     func refused() throws {
         let mesh = FakeMesh()
-        #expect(throws: Complaint.self) { try mesh.answer("trust", "policy-key") }
+        #expect(throws: CommandError.self) { try mesh.answer("trust", "policy-key") }
         _ = try domain(mesh, rootHere: true)
-        #expect(throws: Complaint.self) { try PolicyKey.installed(mesh.paths) }
+        #expect(throws: CommandError.self) { try PolicyKey.installed(mesh.paths) }
         _ = try mesh.answer("trust", "policy-key")
         chmod(mesh.paths.policyKeyFile, 0o644)
-        let open = #expect(throws: Complaint.self) { try PolicyKey.installed(mesh.paths) }
+        let open = #expect(throws: CommandError.self) { try PolicyKey.installed(mesh.paths) }
         #expect(open?.what.contains("can be read by others") == true)
     }
 }

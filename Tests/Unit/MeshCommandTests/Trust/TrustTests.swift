@@ -53,8 +53,8 @@ import Testing
         let mesh = FakeMesh()
         #expect(try mesh.answer("trust", "show").exitCode == 1)
         _ = try mesh.write("no bundle", to: "state/trust/bundle")
-        let complaint = #expect(throws: Complaint.self) { try mesh.answer("trust", "show") }
-        #expect(complaint?.what.contains("isn't a trust bundle") == true)
+        let failure = #expect(throws: CommandError.self) { try mesh.answer("trust", "show") }
+        #expect(failure?.what.contains("isn't a trust bundle") == true)
     }
 
     @Test("check names the domain, and says when it has ended")

@@ -90,10 +90,8 @@ import Workloads
 
     @Test("a line is proposed only where it helps")
     func helpful() throws {
-        let (client, web) = (
-            try WorkloadName(namespace: "default", name: "client"),
-            try WorkloadName(namespace: "default", name: "web")
-        )
+        let client = try WorkloadName(namespace: "default", name: "client")
+        let web = try WorkloadName(namespace: "default", name: "web")
         var refusal = Remedy.Refusal(
             rule: Remedy.notServed, direction: .outbound, source: client, destination: web, address: "",
             port: 53)
@@ -107,7 +105,9 @@ import Workloads
         #expect(advice().hasPrefix("add --serve any to web"))
         refusal.flowProtocol = .tcp
         #expect(!advice().contains("add") && advice().contains("didn't listen"))
-        (refusal.rule, refusal.destination, refusal.address) = (Remedy.noEgress, nil, "[2001:db8::1]:443")
+        refusal.rule = Remedy.noEgress
+        refusal.destination = nil
+        refusal.address = "[2001:db8::1]:443"
         #expect(advice().hasPrefix("no line of egress can allow it"))
     }
 
@@ -117,7 +117,7 @@ import Workloads
         #expect(try mesh.answer("why").text == "No refusal is on record.\n")
         mesh.start("default/web")
         #expect(try mesh.answer("why", "web").exitCode == 0)
-        let complaint = #expect(throws: Complaint.self) { try mesh.answer("why", "wbe") }
-        #expect(complaint?.fix == "did you mean web?")
+        let failure = #expect(throws: CommandError.self) { try mesh.answer("why", "wbe") }
+        #expect(failure?.fix == "did you mean web?")
     }
 }

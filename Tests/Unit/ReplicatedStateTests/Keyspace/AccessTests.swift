@@ -87,9 +87,9 @@ struct AccessTests {
 
     @Test("a connection ends with its user, or with its right to what it hears")
     func revoked() {
-        let (first, second, third) = (
-            signIn("+@all &a"), signIn("+@all", as: "bob"), signIn("+@all", as: "cy")
-        )
+        let first = signIn("+@all &a")
+        let second = signIn("+@all", as: "bob")
+        let third = signIn("+@all", as: "cy")
         state.call("subscribe a", first)
         state.call("monitor", second)
         state.call("acl setuser ann &b", admin)
@@ -103,7 +103,9 @@ struct AccessTests {
     @Test("a replica that learns of a closed default user shuts out connections that gave no password")
     func replicated() {
         let other = TestState(seed: 2)
-        let (early, hopeful, listener) = (other.open(), other.open(), other.open())
+        let early = other.open()
+        let hopeful = other.open()
+        let listener = other.open()
         #expect(other.call("auth default guess", hopeful) == "+OK")
         other.call("subscribe a", listener)
         state.call("acl setuser default >word", admin)
@@ -125,7 +127,8 @@ struct AccessTests {
     func apart(consistency: StateConfiguration.Consistency) {
         var configuration = StateConfiguration()
         configuration.consistency = consistency
-        let (state, other) = (TestState(configuration), TestState(configuration))
+        let state = TestState(configuration)
+        let other = TestState(configuration)
         let client = state.open()
         state.call("acl setuser ann on", client)
         state.call("select 15", client)
@@ -157,11 +160,11 @@ struct AccessTests {
                 let name = names[numbers.below(names.count)]
                 let allows = name == "select|1" || numbers.below(2) == 0
                 try user.apply([ByteString((allows ? "+" : "-") + name)])
-                for (place, call) in calls.enumerated() {
+                for (index, call) in calls.enumerated() {
                     let command = try #require(CommandTable.standard.command(calledBy: call))
                     let own = ["@all", call[0].text, call[0].text + "|" + call[1].text]
                     if (own + command.categories.split(separator: " ").map { "@" + $0 }).contains(name) {
-                        expected[place] = allows
+                        expected[index] = allows
                     }
                 }
             }

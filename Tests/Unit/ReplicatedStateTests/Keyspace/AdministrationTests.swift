@@ -9,7 +9,10 @@ struct AdministrationTests {
     private let client: ClientID
     private let other: ClientID
 
-    init() { (client, other) = (state.open(), state.open()) }
+    init() {
+        client = state.open()
+        other = state.open()
+    }
 
     private static func state() -> TestState {
         let state = TestState()
@@ -47,7 +50,8 @@ struct AdministrationTests {
         let replica = Self.state()
         load("b", "f - echo b")
         load("a", "f - echo a", at: replica)
-        let (own, theirs) = (state.mutations(), replica.mutations())
+        let own = state.mutations()
+        let theirs = replica.mutations()
         state.apply(theirs)
         replica.apply(own)
         #expect(

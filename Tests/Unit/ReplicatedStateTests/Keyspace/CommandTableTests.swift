@@ -8,13 +8,14 @@ import Testing
 struct CommandTableTests {
     @Test("docs/COMMANDS.md says what the table says")
     func document() throws {
-        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/COMMANDS.md").standardized
+        let position = URL(filePath: #filePath).appending(path: "../../../../../docs/COMMANDS.md")
+            .standardized
         let text = CommandTableTests.text
         if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {
-            try text.write(to: place, atomically: true, encoding: .utf8)
+            try text.write(to: position, atomically: true, encoding: .utf8)
         }
         #expect(
-            try String(contentsOf: place, encoding: .utf8) == text,
+            try String(contentsOf: position, encoding: .utf8) == text,
             "run the tests once with MESH_WRITE_TABLES=1, and read what changed")
     }
 
@@ -26,7 +27,7 @@ struct CommandTableTests {
             "it. *Conditional*: under `consistency: eventual` the command is atomic on its own replica only.",
             "",
         ]
-        for group in Command.Group.allCases {
+        for group in RedisCommand.Group.allCases {
             let commands = CommandTable.standard.commands.filter { $0.group == group }
             lines += [
                 "## \(group.rawValue)", "", "| command | since | modes | conditional | |",
@@ -113,7 +114,7 @@ struct CommandTableTests {
         "  `FLUSHALL`, `FLUSHDB` and `SWAPDB` have no events in Redis either.",
     ]
 
-    private static func row(_ command: Command) -> String {
+    private static func row(_ command: RedisCommand) -> String {
         var modes: [String] = []
         if command.modes == .all {
             modes = ["all"]

@@ -152,12 +152,12 @@ struct DumpTests {
         let client = state.open()
         for (name, payload, _, _) in Self.fixtures {
             let whole = Self.bytes(payload).bytes
-            for place in whole.indices {
+            for index in whole.indices {
                 var bytes = whole
-                bytes[place] ^= 1 << UInt8(place % 8)
+                bytes[index] ^= 1 << UInt8(index % 8)
                 #expect(
                     state.call(["restore", "k", "0", ByteString(bytes)], client)
-                        == "-ERR DUMP payload version or checksum are wrong", "\(name) \(place)")
+                        == "-ERR DUMP payload version or checksum are wrong", "\(name) \(index)")
             }
         }
         let none = [UInt8](repeating: 0, count: 8) + [11, 0]
@@ -173,8 +173,8 @@ struct DumpTests {
         for round in 0..<4_000 {
             var bytes = Self.bytes(Self.fixtures[round % Self.fixtures.count].payload).bytes
             for _ in 0...numbers.below(3) {
-                let place = numbers.below(bytes.count - DumpPayload.footerBytes)
-                bytes[place] = numbers.below(2) == 0 ? UInt8(numbers.below(256)) : bytes[place] ^ 0x80
+                let position = numbers.below(bytes.count - DumpPayload.footerBytes)
+                bytes[position] = numbers.below(2) == 0 ? UInt8(numbers.below(256)) : bytes[position] ^ 0x80
             }
             if numbers.below(8) == 0 { bytes.removeSubrange(1..<1 + numbers.below(bytes.count - 10)) }
             do throws(DumpPayload.BadData) {

@@ -51,7 +51,7 @@ struct GeoTests {
         var numbers = SeededNumbers(state: 5)
         func random(_ most: Double) -> Double { (Double(numbers.below(2_000_001)) / 1_000_000 - 1) * most }
         for round in 0..<400 {
-            let center = Geohash.Place(random(180), random(85))!
+            let center = Geohash.Coordinates(random(180), random(85))!
             let scale = [1.0, 1_000, 100_000, 3_000_000, 15_000_000][round % 5]
             let shape =
                 round % 2 == 0
@@ -59,11 +59,13 @@ struct GeoTests {
             let ranges = center.ranges(of: shape)
             #expect(ranges.count <= 24)
             for _ in 0..<40 {
-                let (east, north) = (random(1) * scale / 60_000, random(1) * scale / 100_000)
-                guard let other = Geohash.Place(wrapped(center.longitude + east), center.latitude + north)
+                let east = random(1) * scale / 60_000
+                let north = random(1) * scale / 100_000
+                guard
+                    let other = Geohash.Coordinates(wrapped(center.longitude + east), center.latitude + north)
                 else { continue }
                 let hash = Geohash(other)
-                guard center.distance(to: hash.place, within: shape) != nil else { continue }
+                guard center.distance(to: hash.coordinates, within: shape) != nil else { continue }
                 #expect(ranges.contains { $0.contains(hash.number) }, "\(center) \(shape) \(other)")
             }
         }

@@ -42,7 +42,8 @@ struct HyperLogLogTests {
             state.call("pfadd a \(words)", client)
             if round >= 25 { state.call("pfadd b \(words) \(words.replacing("e", with: "f"))", client) }
         }
-        let (one, union) = (count("pfcount a", client), count("pfcount a b", client))
+        let one = count("pfcount a", client)
+        let union = count("pfcount a b", client)
         #expect(abs(one - 5000) < 150 && abs(union - 7500) < 225)
         #expect(state.call("pfmerge c a b", client) == "+OK" && count("pfcount c", client) == union)
     }

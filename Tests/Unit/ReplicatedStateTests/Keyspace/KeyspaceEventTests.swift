@@ -15,7 +15,8 @@ struct KeyspaceEventTests {
 
         init(_ classes: String = "EAn", _ configuration: StateConfiguration = StateConfiguration()) {
             state = TestState(configuration)
-            (writer, listener) = (state.open(), state.open())
+            writer = state.open()
+            listener = state.open()
             state.call("config set notify-keyspace-events \(classes)", writer)
             state.call("psubscribe __key*", listener)
         }
@@ -25,7 +26,8 @@ struct KeyspaceEventTests {
             var words = state.take(listener).split(separator: " ")[...]
             var events: [String] = []
             while words.count >= 9 {
-                let (channel, message) = (words[words.startIndex + 6], words[words.startIndex + 8])
+                let channel = words[words.startIndex + 6]
+                let message = words[words.startIndex + 8]
                 let parts = channel.split(separator: "@")[1].split(separator: ":", maxSplits: 1)
                 let database = parts[0] == "0__" ? "" : "\(parts[0].dropLast(2)):"
                 events.append(
@@ -186,7 +188,8 @@ struct KeyspaceEventTests {
     @Test("a transaction's events follow its reply, also on a connection that hears its own")
     func transaction() {
         let listening = Listening("EA")
-        let (state, client) = (listening.state, listening.writer)
+        let state = listening.state
+        let client = listening.writer
         state.call("hello 3", client)
         state.call("subscribe __keyevent@0__:set", client)
         for line in ["multi", "set a 1", "set b 2"] { state.call(line, client) }

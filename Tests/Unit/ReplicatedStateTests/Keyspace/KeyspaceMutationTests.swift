@@ -8,7 +8,8 @@ import Testing
 struct KeyspaceMutationTests {
     @Test("an equal keyspace that gets the mutations stays equal", arguments: 0..<20)
     func replayed(seed: UInt64) {
-        let (first, second) = (TestState(seed: seed), TestState(seed: seed &+ 1000))
+        let first = TestState(seed: seed)
+        let second = TestState(seed: seed &+ 1000)
         let client = first.open()
         var calls = RandomCalls(numbers: SeededNumbers(state: seed))
         for step in 0..<400 {
@@ -74,7 +75,8 @@ struct KeyspaceMutationTests {
         var configuration = StateConfiguration()
         configuration.allowsDebug = true
         let state = TestState(configuration)
-        let (client, waiter) = (state.open(), state.open())
+        let client = state.open()
+        let waiter = state.open()
         state.call("debug set-active-expire 0", client)
         for command in ["lmove a b left right", "blmove a b left right 0"] {
             state.call("flushall", client)
@@ -111,7 +113,8 @@ struct KeyspaceMutationTests {
 
     @Test("keys of other databases, and those that begin with a zero byte, keep apart")
     func databases() {
-        let (first, second) = (TestState(), TestState())
+        let first = TestState()
+        let second = TestState()
         let client = first.open()
         first.call(["set", ByteString([0, 1, 97]), "zero"], client)
         first.call("select 1", client)

@@ -67,8 +67,8 @@ struct KeyspaceValueTests {
             if model.isEmpty || numbers.below(5) < (step < 1_500 ? 4 : 1) {
                 let entry = (Double(numbers.below(50)), key(step))
                 tree.insert(entry.1, score: entry.0)
-                let place = model.firstIndex { entry.0 < $0.0 || entry.0 == $0.0 && entry.1 < $0.1 }
-                model.insert(entry, at: place ?? model.count)
+                let index = model.firstIndex { entry.0 < $0.0 || entry.0 == $0.0 && entry.1 < $0.1 }
+                model.insert(entry, at: index ?? model.count)
             } else {
                 let (score, member) = model.remove(at: numbers.below(model.count))
                 tree.remove(member, score: score)
@@ -91,11 +91,12 @@ struct KeyspaceValueTests {
         var (ring, model) = (Ring(), [ByteString]())
         for round in 0..<12 {
             while model.count < 1_300 {
-                let place = [0, model.count, numbers.below(model.count + 1)][numbers.below(3)]
-                ring.insert(key(model.count + round), at: place)
-                model.insert(key(model.count + round), at: place)
+                let position = [0, model.count, numbers.below(model.count + 1)][numbers.below(3)]
+                ring.insert(key(model.count + round), at: position)
+                model.insert(key(model.count + round), at: position)
             }
-            let (copy, before) = (ring, model)
+            let copy = ring
+            let before = model
             for count in [1, 1, 1, 1, 2, 300 + numbers.below(300)] {
                 let start = [0, model.count - count, numbers.below(model.count - count)][numbers.below(3)]
                 let pages = ring.remove(start..<start + count)
@@ -123,9 +124,9 @@ struct KeyspaceValueTests {
             case 3 where !model.isEmpty: #expect(ring.popFirst() == model.removeFirst())
             case 4 where !model.isEmpty: #expect(ring.popLast() == model.removeLast())
             case 5:
-                let place = numbers.below(model.count + 1)
-                ring.insert(key(step), at: place)
-                model.insert(key(step), at: place)
+                let position = numbers.below(model.count + 1)
+                ring.insert(key(step), at: position)
+                model.insert(key(step), at: position)
             default:
                 let start = numbers.below(model.count + 1)
                 let end = min(model.count, start + numbers.below(3))

@@ -14,9 +14,9 @@ struct StateScriptTests {
     }
 
     private func eval(
-        _ script: String, _ state: TestState, _ client: ClientID, _ verb: ByteString = "eval"
+        _ script: String, _ state: TestState, _ client: ClientID, _ action: ByteString = "eval"
     ) -> String {
-        state.call([verb, ByteString(script), "0"], client)
+        state.call([action, ByteString(script), "0"], client)
     }
 
     @Test("SELECT in a script is the script's alone, also after others were served")

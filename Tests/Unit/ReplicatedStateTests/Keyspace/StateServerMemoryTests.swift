@@ -16,7 +16,8 @@ struct StateServerMemoryTests {
     func unreadInput() {
         let share = 4 * Limits.stateUnreadInputBytesMaximum
         let state = Self.state(memory: share * Limits.stateUnreadInputPart)
-        let (first, second) = (state.open(), state.open())
+        let first = state.open()
+        let second = state.open()
         for client in [first, second] { state.call("blpop l 0", client) }
         let piece = [UInt8](repeating: 120, count: Limits.stateUnreadInputBytesMaximum)
         for _ in 0..<3 { state.send(piece, first) }
@@ -47,7 +48,8 @@ struct StateServerMemoryTests {
         arguments: ["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: state.mesh\r\n", "host: x\r\n"])
     func crossProtocol(head: String) {
         let state = TestState()
-        let (client, other) = (state.open(), state.open())
+        let client = state.open()
+        let other = state.open()
         state.send(Array((head + "\r\nset k 1\r\n").utf8), client)
         #expect(state.closed.contains(client))
         #expect(!state.take(client).contains("unknown command"))

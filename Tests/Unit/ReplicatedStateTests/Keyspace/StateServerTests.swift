@@ -8,7 +8,9 @@ struct StateServerTests {
     @Test("those who wait for a list are served in the order in which they came")
     func fairness() {
         let state = TestState()
-        let (first, second, third) = (state.open(), state.open(), state.open())
+        let first = state.open()
+        let second = state.open()
+        let third = state.open()
         #expect(state.call("blpop l 0", first) == "")
         #expect(state.call("brpop l 0", second) == "")
         #expect(state.call("rpush l 1 2 3", third) == ":3")
@@ -82,7 +84,8 @@ struct StateServerTests {
     @Test("what a replica pushed wakes who waits, and disturbs who watches")
     func applied() {
         let state = TestState()
-        let (first, second) = (state.open(), state.open())
+        let first = state.open()
+        let second = state.open()
         state.call("blpop l 0", first)
         state.call("watch s", second)
         state.apply([.insertElements("l", index: 0, ["x"]), .setString("s", "1")])
@@ -122,7 +125,9 @@ struct StateServerTests {
     @Test("messages go to channels and patterns, as pushes where RESP3 is spoken")
     func channels() {
         let state = TestState()
-        let (first, second, third) = (state.open(), state.open(), state.open())
+        let first = state.open()
+        let second = state.open()
+        let third = state.open()
         #expect(state.call("subscribe c", first) == "*3 $9 subscribe $1 c :1")
         state.call("hello 3", second)
         state.call("psubscribe c*", second)
@@ -137,7 +142,8 @@ struct StateServerTests {
     @Test("who wants no replies hears of its subscriptions, and what comes on them")
     func silentSubscriber() {
         let state = TestState()
-        let (silent, other) = (state.open(), state.open())
+        let silent = state.open()
+        let other = state.open()
         state.call("hello 3", silent)
         #expect(state.call("client reply off", silent) == "")
         #expect(state.call("subscribe c", silent) == ">3 $9 subscribe $1 c :1")
@@ -182,7 +188,8 @@ struct StateServerTests {
     @Test("a request that is longer than what may wait is read to its end")
     func longRequest() {
         let state = TestState()
-        let (client, waiting) = (state.open(), state.open())
+        let client = state.open()
+        let waiting = state.open()
         let value = [UInt8](repeating: 120, count: 2 * Limits.stateUnreadInputBytesMaximum)
         state.send(Array("*2\r\n$4\r\nECHO\r\n$\(value.count)\r\n".utf8) + value.dropLast(), client)
         #expect(state.wantsInput(client))

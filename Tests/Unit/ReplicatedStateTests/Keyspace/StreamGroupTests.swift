@@ -54,7 +54,8 @@ struct StreamGroupTests {
         ])
     func waiting(command: String, answer: String) {
         let (state, client) = prepared(isEventual: false)
-        let (other, waiter) = (TestState(), state.open())
+        let other = TestState()
+        let waiter = state.open()
         let distant = other.open()
         state.call("xgroup setid s g $", client)
         other.apply(state.mutations())
@@ -104,7 +105,8 @@ struct StreamGroupTests {
         var calls = RandomCalls(numbers: SeededNumbers(state: seed))
         let follower = TestState()
         for number in 4..<300 {
-            let (group, id) = (calls.pick(["g", "h"]), String(number - calls.numbers.below(min(number, 25))))
+            let group = calls.pick(["g", "h"])
+            let id = String(number - calls.numbers.below(min(number, 25)))
             let member = "\(group) \(calls.pick(["ann", "bob"]))"
             let read = "xreadgroup group \(member) count 2 \(calls.pick(["", "", "noack"])) streams s"
             let rare = calls.pick([
@@ -128,7 +130,8 @@ struct StreamGroupTests {
         state.call("rename t u", client)
         #expect(state.call("xpending u g - + 999", client).replacing("'u'", with: "'s'") == pending)
         let whole = state.mutations().filter { $0.key == "u" }
-        let (forward, backward) = (TestState(), TestState())
+        let forward = TestState()
+        let backward = TestState()
         forward.apply(whole)
         backward.apply(whole.reversed())
         let described = [forward, backward].map { $0.call("xinfo stream u full count 0", $0.open()) }

@@ -76,7 +76,9 @@ struct StreamTests {
     @Test("who waits for entries gets those that come after what was asked for")
     func waiting() {
         let state = TestState()
-        let (first, second, writer) = (state.open(), state.open(), state.open())
+        let first = state.open()
+        let second = state.open()
+        let writer = state.open()
         state.call("xadd s 1 a 1", writer)
         #expect(state.call("xread block 0 streams t s 0 $", first) == "")
         #expect(state.call("xread block 100 count 1 streams s 9", second) == "")

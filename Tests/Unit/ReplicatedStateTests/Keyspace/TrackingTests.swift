@@ -17,7 +17,8 @@ struct TrackingTests {
 
     @Test("who has read a key is told once when it changes, whatever changed it")
     func changes() {
-        let (reader, writer) = (reader(), state.open())
+        let reader = reader()
+        let writer = state.open()
         let told = ">2 $10 invalidate *1 $1 k"
         for change in ["set k 1", "append k 1", "expire k 100", "del k", "setrange k 0 x", "rename k l"] {
             state.call("get k", reader)
@@ -55,7 +56,9 @@ struct TrackingTests {
 
     @Test("with OPTIN only what CLIENT CACHING YES precedes is remembered, with OPTOUT all but after NO")
     func choice() {
-        let (optIn, optOut, writer) = (reader("optin"), reader("optout"), state.open())
+        let optIn = reader("optin")
+        let optOut = reader("optout")
+        let writer = state.open()
         for key in ["a", "b"] {
             state.call("get \(key)", optIn)
             state.call("get \(key)", optOut)
@@ -78,9 +81,9 @@ struct TrackingTests {
 
     @Test("in broadcasting mode prefixes count, and the keys of a command come together for each")
     func broadcast() {
-        let (some, all, writer) = (
-            reader("bcast prefix user: prefix x"), reader("bcast noloop"), state.open()
-        )
+        let some = reader("bcast prefix user: prefix x")
+        let all = reader("bcast noloop")
+        let writer = state.open()
         state.call("mset user:1 a other b xy c", writer)
         #expect(state.take(some) == ">2 $10 invalidate *1 $6 user:1 >2 $10 invalidate *1 $2 xy")
         #expect(state.take(all) == ">2 $10 invalidate *3 $6 user:1 $5 other $2 xy")
@@ -99,7 +102,9 @@ struct TrackingTests {
 
     @Test("in RESP2 another connection is told, which subscribes; its end is told too")
     func redirection() {
-        let (client, listener, writer) = (state.open(), state.open(), state.open())
+        let client = state.open()
+        let listener = state.open()
+        let writer = state.open()
         state.call("subscribe __redis__:invalidate", listener)
         let number = listener.number
         #expect(state.call("client tracking on redirect \(number)", client) == "+OK")

@@ -24,7 +24,7 @@ enum StorageProperties {
         precondition(again == Array(bytes.prefix(end)))
     }
 
-    /// A folder with these bytes as its only segment opens, or is refused with a reason; what it gives is
+    /// A directory with these bytes as its only segment opens, or is refused with a reason; what it gives is
     /// numbered from 1 without a gap.
     @Sendable static func segment(_ bytes: [UInt8]) {
         open(["log-0000000000000001": bytes])
@@ -74,7 +74,7 @@ enum StorageProperties {
             precondition(there.elementsEqual(bytes) || bytes.allSatisfy { $0 == 0 })
         case .rename(let from, let to): disk[to] = disk.removeValue(forKey: from)
         case .remove(let file): disk[file] = nil
-        case .preallocate, .sync, .syncFolder: break
+        case .preallocate, .sync, .syncDirectory: break
         }
         return .done
     }

@@ -8,7 +8,7 @@ import SeededInput
 enum GroupProperties {
     static let all: [Mutations.Property] = [
         ("group-request", request), ("group-answers", answers), ("group-changes", changes),
-        ("group-greeting", greeting), ("group-pieces", pieces),
+        ("group-greeting", hello), ("group-pieces", pieces),
     ]
 
     /// What is read is written as the same bytes.
@@ -28,9 +28,9 @@ enum GroupProperties {
     }
 
     /// Later versions may add to it, so that only what it says has to come back.
-    @Sendable static func greeting(_ bytes: [UInt8]) {
-        guard let greeting = try? GroupGreeting(encoded: bytes) else { return }
-        precondition((try? GroupGreeting(encoded: greeting.encoded())) == greeting)
+    @Sendable static func hello(_ bytes: [UInt8]) {
+        guard let hello = try? GroupHello(encoded: bytes) else { return }
+        precondition((try? GroupHello(encoded: hello.encoded())) == hello)
     }
 
     /// Pieces with a length before each. No message is put together of any that don't follow each other.
@@ -77,8 +77,8 @@ enum GroupProperties {
         GroupRequest(seen: 0, calls: []).encoded(),
         GroupRequest.encoded([done, waiting]),
         GroupChanges(time: WallTime(milliseconds: -5), mutations: mutations).encoded(),
-        GroupGreeting(group: 9, node: RaftNodeID(7), incarnation: 300, known: 2, isGuest: true).encoded(),
-        GroupGreeting(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),
+        GroupHello(group: 9, node: RaftNodeID(7), incarnation: 300, known: 2, isGuest: true).encoded(),
+        GroupHello(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),
     ]
 
     private static let plain = GroupCalls(

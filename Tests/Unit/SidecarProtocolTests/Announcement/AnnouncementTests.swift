@@ -251,12 +251,12 @@ import Testing
     @Test("nobody else's signature, and no flipped bit, buries anything")
     func forged() throws {
         let tombstone = Tombstone(certificate: leaf, incarnation: 1, sequence: 1)
-        let stranger = tombstone.signed(by: TrustFixture.signing(2))
+        let outsider = tombstone.signed(by: TrustFixture.signing(2))
         #expect(throws: AnnouncementError.badSignature) {
-            try Tombstone(canonical: stranger).verify(certificate: leaf)
+            try Tombstone(canonical: outsider).verify(certificate: leaf)
         }
         #expect(throws: AnnouncementError.wrongCertificate) {
-            try Tombstone(canonical: stranger).verify(certificate: fixture.leaf(seed: 2))
+            try Tombstone(canonical: outsider).verify(certificate: fixture.leaf(seed: 2))
         }
         #expect(throws: AnnouncementError.badSignature) { try tombstone.verify(certificate: leaf) }
         let bytes = tombstone.signed(by: keys)

@@ -13,7 +13,7 @@ import Testing
     /// The caller's host has an issuer of its own.
     private let otherHost: Certificate
     private static let otherKeys = TrustFixture.signing(0x77)
-    private let place = Endpoint(IPAddress(v4: 0xCB00_7105), 7400)
+    private let endpoint = Endpoint(IPAddress(v4: 0xCB00_7105), 7400)
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
 
     init() throws {
@@ -39,7 +39,7 @@ import Testing
     ) -> CallRequest {
         CallRequest(
             number: CallNumber([UInt8](repeating: number, count: 16))!, callee: TrustFixture.instance(callee),
-            endpoints: endpoints ?? [place],
+            endpoints: endpoints ?? [endpoint],
             time: WallTime(milliseconds: now.wall.milliseconds + milliseconds))
     }
 
@@ -73,12 +73,13 @@ import Testing
         return effects
     }
 
-    private func ask(_ core: inout SidecarCore, _ sealed: [UInt8], at places: [Endpoint]? = nil) -> [Endpoint]
+    private func ask(_ core: inout SidecarCore, _ sealed: [UInt8], at endpoints: [Endpoint]? = nil)
+        -> [Endpoint]
     {
         let effects = feed(
             &core,
             .callRequested(
-                sealed, issuerKeyID: Self.otherKeys.publicKey.keyID, places: places ?? [place]))
+                sealed, issuerKeyID: Self.otherKeys.publicKey.keyID, endpoints: endpoints ?? [endpoint]))
         return effects.flatMap { effect -> [Endpoint] in
             if case .callBack(_, let endpoints) = effect { endpoints } else { [] }
         }
@@ -88,9 +89,9 @@ import Testing
     func follows() throws {
         var core = try callee()
         let bytes = try sealed(request())
-        #expect(ask(&core, bytes) == [place] && core.refusedCalls == 0)
+        #expect(ask(&core, bytes) == [endpoint] && core.refusedCalls == 0)
         #expect(ask(&core, bytes).isEmpty && core.refusedCalls == 1)
-        #expect(ask(&core, try sealed(request(number: 2))) == [place])
+        #expect(ask(&core, try sealed(request(number: 2))) == [endpoint])
     }
 
     @Test(
@@ -103,8 +104,8 @@ import Testing
         var core = try callee()
         let forbidden = Endpoint(IPAddress(v4: number), 7400)
         // Also where the caller's host says that it is there, but for the last.
-        let places = number == 0xCB00_7106 ? [place] : [place, forbidden]
-        for endpoints in [[forbidden], [place, forbidden]] {
+        let places = number == 0xCB00_7106 ? [endpoint] : [endpoint, forbidden]
+        for endpoints in [[forbidden], [endpoint, forbidden]] {
             #expect(
                 ask(&core, try sealed(request(at: endpoints, number: UInt8(endpoints.count))), at: places)
                     .isEmpty)
@@ -120,12 +121,13 @@ import Testing
         #expect(ask(&core, try sealed(request(number: 3, after: 30_001))).isEmpty)
         #expect(ask(&core, try sealed(request(number: 4, after: -30_001))).isEmpty)
         #expect(core.refusedCalls == 4)
-        #expect(ask(&core, try sealed(request(number: 5, after: 30_000))) == [place])
+        #expect(ask(&core, try sealed(request(number: 5, after: 30_000))) == [endpoint])
         // The node must mean the same host.
         let other = feed(
             &core,
             .callRequested(
-                try sealed(request(number: 6)), issuerKeyID: [UInt8](repeating: 0, count: 16), places: [place]
+                try sealed(request(number: 6)), issuerKeyID: [UInt8](repeating: 0, count: 16),
+                endpoints: [endpoint]
             ))
         #expect(!other.contains { if case .callBack = $0 { true } else { false } })
         for _ in 0..<Limits.callRequestsBurst { _ = ask(&core, [1]) }
@@ -146,10 +148,10 @@ import Testing
             other[index] ^= 1
             #expect(!opened(other))
         }
-        let stranger = try TrustFixture(seed: 0x30)
+        let outsider = try TrustFixture(seed: 0x30)
         #expect(throws: CallRefusal.self) {
             try CallRequest.opened(
-                bytes, by: [TrustFixture.exchange(1)], trusting: stranger.bundle, at: now.wall)
+                bytes, by: [TrustFixture.exchange(1)], trusting: outsider.bundle, at: now.wall)
         }
     }
 
@@ -161,9 +163,10 @@ import Testing
         return effects
     }
 
-    @Test("a request goes towards its callee, is passed on once, and not for ever")
+    @Test("a request goes towards its callee, is passed on once, and not indefinitely")
     func way() throws {
-        let (here, there) = (TopicTable.Neighbour(number: 1), TopicTable.Neighbour(number: 2))
+        let here = TopicTable.Neighbour(number: 1)
+        let there = TopicTable.Neighbour(number: 2)
         let client = TopicTable.Client(number: 1)
         var table = TopicTable(ownUserID: 1000)
         _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
@@ -186,7 +189,7 @@ import Testing
         let leaf = try fixture.leaf(seed: 5)
         let announcement = Announcement(
             topic: TopicID(name: "svc/default/web", key: fixture.discoveryKey), certificate: leaf,
-            incarnation: 1, sequence: 1, timeToLive: .seconds(90), endpoints: [place], versions: 1...1)
+            incarnation: 1, sequence: 1, timeToLive: .seconds(90), endpoints: [endpoint], versions: 1...1)
         _ = feed(
             &table, .neighbourSaid(there, .certificate(leaf: leaf.encoded, issuer: fixture.issuer.encoded)))
         _ = feed(
@@ -202,10 +205,11 @@ import Testing
         let relay = Endpoint(IPAddress(v4: 0xCB00_7101), 7400)
         var announcement = Announcement(
             topic: NodeMessageTests.topic, certificate: try fixture.leaf(), incarnation: 1, sequence: 1,
-            timeToLive: .seconds(90), endpoints: [place, relay], versions: 1...1)
-        #expect(announcement.ownEndpoints == [place, relay] && announcement.relays.isEmpty)
+            timeToLive: .seconds(90), endpoints: [endpoint, relay], versions: 1...1)
+        #expect(announcement.ownEndpoints == [endpoint, relay] && announcement.relays.isEmpty)
         announcement.mark(relays: [relay])
         let read = try Announcement(canonical: try announcement.signed(by: TrustFixture.signing(1)))
-        #expect(read.ownEndpoints == [place] && read.relays == [relay] && read.endpoints == [place, relay])
+        #expect(
+            read.ownEndpoints == [endpoint] && read.relays == [relay] && read.endpoints == [endpoint, relay])
     }
 }

@@ -5,7 +5,7 @@ import SidecarProtocol
 import Testing
 import Workloads
 
-/// Driven through the core's inputs, as the name service and the userland stack do.
+/// Driven through the core's inputs, as the name service and the user-space stack do.
 @Suite struct EgressPolicyTests {
     static let now = Now(monotonic: MonotonicTime(nanoseconds: 1), wall: WallTime(seconds: 1_800_000_000))
 

@@ -25,7 +25,7 @@ import Testing
         return configuration
     }
 
-    /// What the userland stack is told, in order.
+    /// What the user-space stack is told, in order.
     static func told(_ effects: [SidecarCore.Effect]) -> [String] {
         effects.compactMap {
             switch $0 {

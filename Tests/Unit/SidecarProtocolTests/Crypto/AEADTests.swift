@@ -76,12 +76,14 @@ import Testing
     @Test("libsodium and libcrypto give the same bytes", arguments: ciphers, sizes)
     func sameBytes(kind: NoiseCipher, size: Int) throws {
         #expect(prepareBulkCipher(), "libcrypto.so.3 is missing on this machine: install libssl3")
-        let (fast, plain) = (AEAD(kind, key: Self.key()), AEAD(kind, key: Self.key(), usesBulkCipher: false))
+        let fast = AEAD(kind, key: Self.key())
+        let plain = AEAD(kind, key: Self.key(), usesBulkCipher: false)
         let text = Self.pattern(size)
         for nonce in [0, 1, 0xFFFF_FFFF, 0x1_0000_0000, UInt64.max - 1] {
             for associatedData in [[], Self.pattern(5)] {
                 for split in [0, min(5, size), min(64, size), size] {
-                    let (header, payload) = (Array(text[..<split]), Array(text[split...]))
+                    let header = Array(text[..<split])
+                    let payload = Array(text[split...])
                     let sealed = Self.seal(
                         fast, nonce: nonce, associatedData: associatedData, header: header, payload: payload)
                     #expect(

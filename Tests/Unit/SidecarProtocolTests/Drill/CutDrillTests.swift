@@ -62,7 +62,7 @@ struct CutDrillTests {
     }
 
     @Test("a step that takes longer than its time fails with its name")
-    mutating func patience() throws {
+    mutating func timeout() throws {
         var drill = CutDrill(samples: 1, at: now)
         let never = drill.next(isPermitted: false, at: now + Limits.drillTimeout)
         #expect(never == .fail("the canary flows were not permitted for 5000 ms"))

@@ -116,11 +116,11 @@ struct IssuerPolicyTests {
             #expect(isIssued(ask(&policy, run, process: UInt64(seed))))
         }
         #expect(!isIssued(ask(&policy, try request("cron", seed: 4, configuration: 4), process: 4)))
-        var keeper = try request("cron", seed: 5, serves: false, configuration: 5)
-        keeper.replicaSlot = 0
-        #expect(!isIssued(ask(&policy, keeper, process: 5)))
+        var supervisor = try request("cron", seed: 5, serves: false, configuration: 5)
+        supervisor.replicaSlot = 0
+        #expect(!isIssued(ask(&policy, supervisor, process: 5)))
         for process in UInt64(1)...3 { policy.ended(IssuerPolicy.Process(number: process)) }
-        #expect(isIssued(ask(&policy, keeper, process: 5)))
+        #expect(isIssued(ask(&policy, supervisor, process: 5)))
         #expect(!isIssued(ask(&policy, try request("cron", seed: 6, serves: false), process: 6)))
     }
 
@@ -245,7 +245,8 @@ struct IssuerPolicyTests {
     @Test("the next issuer takes over names and grants of processes that live")
     func restores() throws {
         var first = IssuerPolicy(ownUserID: 0, isSystem: true)
-        let (sidecar, launcher) = (IssuerPolicy.Process(number: 1), IssuerPolicy.Process(number: 2))
+        let sidecar = IssuerPolicy.Process(number: 1)
+        let launcher = IssuerPolicy.Process(number: 2)
         #expect(isIssued(ask(&first, try request(configuration: 7), process: 1, userID: 0)))
         let db = IssuerGrant(userID: 1001, workload: try WorkloadName(namespace: "default", name: "db"))
         #expect(first.take(db, from: launcher, userID: 0) == nil)
@@ -277,7 +278,8 @@ struct IssuerPolicyTests {
             let grant = IssuerGrant(userID: userID, workload: workload, executable: granted)
             #expect(policy.take(grant, from: .init(number: 1), userID: 0) == nil)
             var request = try request("db", seed: 3)
-            (request.executableDigest, request.interpreter) = (asked.digest, asked.interpreter)
+            request.executableDigest = asked.digest
+            request.interpreter = asked.interpreter
             guard case .issued(let issued) = ask(&policy, request, process: 4, userID: userID) else {
                 Issue.record("not issued")
                 return nil

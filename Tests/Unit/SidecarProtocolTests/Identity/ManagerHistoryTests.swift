@@ -73,7 +73,7 @@ private struct Manager {
     mutating func remove(_ other: Manager, keeping keys: [[UInt8]], at step: Int) throws {
         for (order, bytes) in orders.values
         where PlacementOrder.certificate(of: bytes)?.signingKey == other.key.publicKey {
-            put(order.signedAnew(by: key, certificate: certificates.orders, in: roots.bundle), at: step)
+            put(order.signedAgain(by: key, certificate: certificates.orders, in: roots.bundle), at: step)
         }
         try signPolicy(at: step) {
             $0.revocations.append(PolicyRevocation(.issuer(keyID: other.roots.id), reason: ""))
@@ -164,7 +164,8 @@ private struct History {
             let actor = numbers.below(4)
             if !hosts[actor].hasRemoved(hosts[actor]) { try act(actor) }
             for _ in 0..<3 {
-                let (one, other) = (numbers.below(4), numbers.below(4))
+                let one = numbers.below(4)
+                let other = numbers.below(4)
                 if sides[one] == sides[other] { try meet(one, other) }
             }
             for index in hosts.indices { hosts[index].review(at: step) }
@@ -194,7 +195,8 @@ private struct History {
                 hosts[actor].roots.managers.isSuperset(of: ["h1", "h2"])
             else { break }
             removed.insert(1 - actor)
-            let (other, keys) = (hosts[1 - actor], hosts.map(\.key.publicKey.keyID))
+            let other = hosts[1 - actor]
+            let keys = hosts.map(\.key.publicKey.keyID)
             try hosts[actor].remove(other, keeping: keys, at: step)
         default:
             let name = "x\(numbers.below(2))"

@@ -82,7 +82,8 @@ struct ManagerRosterTests {
     func kept() throws {
         var first = try ManagerFixture(1)
         var second = try first.admit(2)
-        let (staying, forged) = (try first.issuer(50), try first.issuer(51))
+        let staying = try first.issuer(50)
+        let forged = try first.issuer(51)
         try second.sign(.removal, first, keeping: [staying.signingKey.keyID])
         #expect(second.bundle.root(of: staying) == first.root && !second.bundle.isByActiveRoot(staying))
         #expect(second.bundle.root(of: forged) == nil)
@@ -146,15 +147,16 @@ struct ManagerRosterTests {
         #expect([first, left, second, right].map(\.managers) == [["h1"], ["h1"], ["h2"], ["h2"]])
     }
 
-    @Test("a stranger's statement, a changed one and a standby's own change nothing")
+    @Test("an outsider's statement, a changed one and a standby's own change nothing")
     func forgeries() throws {
         var first = try ManagerFixture(1)
-        let (standby, stranger) = (try ManagerFixture(2, first.bundle), try ManagerFixture(3, first.bundle))
+        let standby = try ManagerFixture(2, first.bundle)
+        let outsider = try ManagerFixture(3, first.bundle)
         try first.sign(.standby, standby)
-        var changed = try first.statement(.admission, stranger).encoded
+        var changed = try first.statement(.admission, outsider).encoded
         changed[changed.count - 1] ^= 1
         let offered = [
-            try stranger.statement(.admission, stranger), try stranger.statement(.removal, first),
+            try outsider.statement(.admission, outsider), try outsider.statement(.removal, first),
             try standby.statement(.admission, standby), try standby.statement(.removal, first),
             try standby.statement(.takeover, standby), try first.statement(.removal, first),
             try ManagerStatement(canonical: changed),
@@ -166,7 +168,8 @@ struct ManagerRosterTests {
     @Test("a takeover is accepted from a standby alone, once every manager is silent or revoked")
     func takeover() throws {
         var first = try ManagerFixture(1)
-        let (standby, stranger) = (try ManagerFixture(2, first.bundle), try ManagerFixture(3, first.bundle))
+        let standby = try ManagerFixture(2, first.bundle)
+        let outsider = try ManagerFixture(3, first.bundle)
         try first.sign(.standby, standby)
         func accepts(
             _ host: ManagerFixture, after seconds: UInt64, isHere: Bool = false, revoked: Set<[UInt8]> = []
@@ -180,7 +183,7 @@ struct ManagerRosterTests {
                 != first.bundle
         }
         #expect(try accepts(standby, after: 600) && !accepts(standby, after: 599))
-        #expect(try !accepts(standby, after: 600, isHere: true) && !accepts(stranger, after: 600))
+        #expect(try !accepts(standby, after: 600, isHere: true) && !accepts(outsider, after: 600))
         #expect(try accepts(standby, after: 0, isHere: true, revoked: [first.id]))
         #expect(try !accepts(standby, after: 600, revoked: [standby.id]))
     }
@@ -241,7 +244,8 @@ struct ManagerRosterTests {
         var side = [Int](repeating: 0, count: 8)
         var removed: Set<String> = []
         for _ in 0..<20 {
-            let (actor, other) = (numbers.below(hosts.count), numbers.below(hosts.count))
+            let actor = numbers.below(hosts.count)
+            let other = numbers.below(hosts.count)
             let isLasting = actor == 1 || actor == 2
             switch numbers.below(6) {
             case 0: side = side.map { _ in numbers.below(3) }

@@ -18,7 +18,8 @@ struct SavedRightsTests {
 
     @Test("a log says what was added, and not what has ended")
     func log() throws {
-        let (one, two) = (try rights(1, instances: [1, 2], grants: [1001]), try rights(2, instances: [3]))
+        let one = try rights(1, instances: [1, 2], grants: [1001])
+        let two = try rights(2, instances: [3])
         let log = one.lines + two.lines + two.line(.ended)
         #expect(try SavedRights.read(log: log).rights == [one])
         #expect(try SavedRights.read(log: log + two.lines).rights.count == 2)
@@ -35,7 +36,8 @@ struct SavedRightsTests {
 
     @Test("a torn last line is left out, wherever it was torn")
     func torn() throws {
-        let (one, two) = (try rights(1, instances: [1]), try rights(2, instances: [2]))
+        let one = try rights(1, instances: [1])
+        let two = try rights(2, instances: [2])
         for count in 0..<two.lines.count {
             let read = try SavedRights.read(log: one.lines + two.lines.prefix(count))
             #expect(read.rights == [one] && read.isTorn == (count > 0))
@@ -44,7 +46,8 @@ struct SavedRightsTests {
 
     @Test("any other line that was changed, cut or added refuses the log, and is named")
     func corrupt() throws {
-        let (one, two) = (try rights(1, instances: [1]), try rights(2, instances: [2]))
+        let one = try rights(1, instances: [1])
+        let two = try rights(2, instances: [2])
         let log = one.lines + two.lines
         for index in one.lines.indices.dropLast() {
             var changed = log

@@ -9,7 +9,8 @@ import Testing
     init() throws { fixture = try TrustFixture() }
 
     func verify(
-        _ contents: CertificateContents, at time: WallTime? = nil, skew: MonotonicTime.Span = .seconds(30),
+        _ contents: CertificateContents, at time: WallTime? = nil,
+        skew: MonotonicTime.Duration = .seconds(30),
         staticKey: X25519PublicKey? = nil
     ) throws -> VerifiedIdentity {
         let leaf = try contents.signed(by: fixture.issuerKeys)
@@ -36,7 +37,7 @@ import Testing
     func expiry() throws {
         let contents = try fixture.leafContents()
         let end = contents.notAfter
-        let zero = MonotonicTime.Span.seconds(0)
+        let zero = MonotonicTime.Duration.seconds(0)
         #expect(throws: Never.self) { try verify(contents, at: end - .milliseconds(1), skew: zero) }
         #expect(throws: TrustError.expired(.leaf, milliseconds: 0)) {
             try verify(contents, at: end, skew: zero)
@@ -51,7 +52,7 @@ import Testing
     func future() throws {
         let contents = try fixture.leafContents()
         let start = contents.notBefore
-        let zero = MonotonicTime.Span.seconds(0)
+        let zero = MonotonicTime.Duration.seconds(0)
         #expect(throws: Never.self) { try verify(contents, at: start, skew: zero) }
         #expect(throws: TrustError.notYetValid(.leaf, milliseconds: 1)) {
             try verify(contents, at: start - .milliseconds(1), skew: zero)
@@ -84,12 +85,12 @@ import Testing
 
     @Test("a leaf of another issuer, and a forged signature, are refused")
     func wrongSigner() throws {
-        let stranger = TrustFixture.signing(0x77)
-        let leaf = try fixture.leafContents().signed(by: stranger)
+        let outsider = TrustFixture.signing(0x77)
+        let leaf = try fixture.leafContents().signed(by: outsider)
         #expect(throws: TrustError.wrongIssuer) {
             try fixture.bundle.verify(CertificateChain(leaf: leaf, issuer: fixture.issuer), at: now)
         }
-        // The stranger's signature under the issuer's name.
+        // The outsider's signature under the issuer's name.
         var bytes = try fixture.leaf().encoded
         bytes[bytes.count - 5] ^= 1
         let forged = try Certificate(canonical: bytes)

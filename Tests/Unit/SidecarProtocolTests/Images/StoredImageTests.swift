@@ -11,14 +11,16 @@ import Testing
         image.command = ["serve", ""]
         image.environment = ["A=b", "PATH=/opt/bin"]
         image.user = "www-data"
-        image.folder = "/srv"
+        image.directory = "/srv"
         image.volumes = ["/data", "/var/cache/"]
         image.ports = ["80/tcp"]
         image.stopSignal = "SIGQUIT"
         image.healthCheck = HealthCheck(test: .command(["true"]))
         image.labels = ["a=b"]
         image.architecture = "amd64"
-        (image.bytes, image.arrived, image.hasOneOwner) = (12, 34, true)
+        image.bytes = 12
+        image.arrived = 34
+        image.hasOneOwner = true
         return image
     }
 
@@ -51,22 +53,24 @@ import Testing
         #expect(program { $0.entrypoint = [""] }.words.isEmpty)
     }
 
-    @Test("variables, folder, volumes and the signal that ends it are the configuration's before the image's")
+    @Test(
+        "variables, directory, volumes and the signal that ends it are the configuration's before the image's"
+    )
     func surroundings() {
         let usual = program()
         #expect(
             usual.environment == ["HOSTNAME=web-1", "HOME=/var/www", "TERM=xterm", "A=b", "PATH=/opt/bin"])
-        #expect(usual.folder == "/srv" && usual.stopSignal == 3)
+        #expect(usual.directory == "/srv" && usual.stopSignal == 3)
         #expect(usual.volumes == ["/data", "/var/cache"])
         let own = program {
             $0.environment = ["A=c=d", "HOME=/"]
-            $0.folder = "www"
+            $0.directory = "www"
             $0.volumes = [Volume(.named("x"), at: "/data")]
             $0.stopSignal = "SIGRTMIN+3"
         }
         #expect(
             own.environment == ["HOSTNAME=web-1", "TERM=xterm", "PATH=/opt/bin", "A=c=d", "HOME=/"])
-        #expect(own.folder == "/srv/www" && own.stopSignal == 37 && own.volumes == ["/var/cache"])
+        #expect(own.directory == "/srv/www" && own.stopSignal == 37 && own.volumes == ["/var/cache"])
     }
 
     @Test("root has docker's usual capabilities, with more or fewer as it is said")
@@ -131,7 +135,7 @@ enum ImageProperties {
         Array("www-data:x:33:33:www:/var/www:/x\n".utf8),
     ]
 
-    /// Whatever is read leads to a folder of its own, and is read again from what it is written as.
+    /// Whatever is read leads to a directory of its own, and is read again from what it is written as.
     @Sendable static func image(_ bytes: [UInt8]) {
         guard let image = try? StoredImage(canonical: bytes) else { return }
         precondition((try? StoredImage(canonical: image.encoded())) == image)

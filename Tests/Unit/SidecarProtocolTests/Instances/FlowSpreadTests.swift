@@ -11,9 +11,12 @@ import Testing
         var counts = weights.map { _ in 0 }
         for caller in 0..<callers {
             var spread = FlowSpread(caller: UInt64(caller))
-            for _ in 0..<flows(caller) { counts[FlowSpread.place(of: spread.next(), among: weights)!] += 1 }
+            for _ in 0..<flows(caller) {
+                counts[FlowSpread.position(of: spread.next(), among: weights)!] += 1
+            }
         }
-        let (all, whole) = (Double(counts.reduce(0, +)), Double(weights.reduce(0, +)))
+        let all = Double(counts.reduce(0, +))
+        let whole = Double(weights.reduce(0, +))
         return zip(counts, weights).map { abs(Double($0) / all - Double($1) / whole) * 1000 }.max() ?? 0
     }
 
@@ -31,9 +34,10 @@ import Testing
     @Test("a version without a share gets nothing, and without any nobody is chosen")
     func none() {
         var spread = FlowSpread(at: 7)
-        #expect((0..<1_000).allSatisfy { _ in FlowSpread.place(of: spread.next(), among: [0, 3, 0]) == 1 })
-        #expect(FlowSpread.place(of: 5, among: [0, 0]) == nil)
-        #expect(FlowSpread.place(of: .max, among: [1, 1]) == 1)
+        #expect(
+            (0..<1_000).allSatisfy { _ in FlowSpread.position(of: spread.next(), among: [0, 3, 0]) == 1 })
+        #expect(FlowSpread.position(of: 5, among: [0, 0]) == nil)
+        #expect(FlowSpread.position(of: .max, among: [1, 1]) == 1)
     }
 }
 

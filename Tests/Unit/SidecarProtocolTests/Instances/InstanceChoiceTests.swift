@@ -10,23 +10,23 @@ import Testing
     private struct Servers {
         var now = MonotonicTime(nanoseconds: 1_000_000_000)
         var all: [InstanceChoice.Candidate]
-        var latency: [MonotonicTime.Span]
+        var latency: [MonotonicTime.Duration]
         var chances = SeededRandom(seed: 1)
         var open: [(end: MonotonicTime, server: Int, flow: FlowHandle)] = []
         var last: UInt64 = 0
 
-        init(_ latency: [UInt64], nearness: [Nearness] = []) {
+        init(_ latency: [UInt64], locality: [Locality] = []) {
             self.latency = latency.map { .milliseconds($0) }
             all = latency.indices.map {
                 .init(
                     link: LinkID(number: UInt64($0)),
-                    nearness: nearness.isEmpty ? .host : nearness[$0])
+                    locality: locality.isEmpty ? .host : locality[$0])
             }
         }
 
         /// A flow begins each `pause`; the server that it got.
         mutating func call(
-            pause: MonotonicTime.Span = .milliseconds(1), isRandom: Bool = false
+            pause: MonotonicTime.Duration = .milliseconds(1), isRandom: Bool = false
         ) -> Int {
             now = now + pause
             for done in open where done.end <= now {
@@ -63,7 +63,7 @@ import Testing
 
     @Test("the own host's instance takes the flows, unless it is clearly slower")
     func near() {
-        var servers = Servers([10, 10], nearness: [.host, .elsewhere])
+        var servers = Servers([10, 10], locality: [.host, .elsewhere])
         var counts = [0, 0]
         for _ in 0..<5_000 { counts[servers.call()] += 1 }
         #expect(counts[1] <= 1, "\(counts)")
@@ -76,7 +76,7 @@ import Testing
 
     @Test("the own zone's instances come before others, and those help out where they have far more to do")
     func zone() {
-        var servers = Servers([10, 10, 10], nearness: [.elsewhere, .zone, .zone])
+        var servers = Servers([10, 10, 10], locality: [.elsewhere, .zone, .zone])
         var counts = [0, 0, 0]
         for _ in 0..<5_000 { counts[servers.call()] += 1 }
         #expect(counts[0] <= 1 && counts[1] > 2_000 && counts[2] > 2_000, "\(counts)")

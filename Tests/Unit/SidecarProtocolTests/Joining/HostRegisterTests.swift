@@ -6,12 +6,12 @@ import Testing
 
 @Suite("The register of hosts")
 struct HostRegisterTests {
-    private let proof = InvitationCodeTests.secret.proof
+    private let proof = JoinTokenTests.secret.proof
     private let pattern = IdentityPattern(namespace: .exactly("shop"), name: .any)
     private let start = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
 
-    private func later(_ span: MonotonicTime.Span) -> Now {
-        Now(monotonic: start.monotonic + span, wall: start.wall + span)
+    private func later(_ duration: MonotonicTime.Duration) -> Now {
+        Now(monotonic: start.monotonic + duration, wall: start.wall + duration)
     }
 
     private func request(_ host: String = "b", key: UInt8 = 5) -> TrustRequest {
@@ -172,7 +172,7 @@ struct HostRegisterTests {
         return next
     }
 
-    @Test("an invitation outlives its issuer for its time, is used up for good, and ends in time")
+    @Test("an invitation outlives its issuer for its time, is used up permanently, and ends in time")
     func lasting() throws {
         var register = HostRegister()
         try register.invite(
@@ -200,7 +200,7 @@ struct HostRegisterTests {
 
     @Test("after another boot the wall's clock tells, and one that was set back makes no code good again")
     func boots() throws {
-        func admits(_ wall: MonotonicTime.Span, after: Bool = true) throws -> Bool {
+        func admits(_ wall: MonotonicTime.Duration, after: Bool = true) throws -> Bool {
             let wall = after ? start.wall + wall : start.wall - wall
             let now = Now(monotonic: MonotonicTime(nanoseconds: 5), wall: wall)
             var next = try restarted(try invited(), at: now, in: "two", left: start)
@@ -248,7 +248,7 @@ struct HostRegisterTests {
     @Test("a node's secrets are read back from its disk")
     func secrets() throws {
         let end = InvitationEnd(start.monotonic + .seconds(9), in: "one", at: start)
-        let saved = [SavedInvitation(InvitationCodeTests.secret, until: end)]
+        let saved = [SavedInvitation(JoinTokenTests.secret, until: end)]
         let read = try SavedInvitation.list(SavedInvitation.encoded(saved))
         #expect(read == saved)
         #expect(read[0].end.time(in: "one", at: start) == start.monotonic + .seconds(9))

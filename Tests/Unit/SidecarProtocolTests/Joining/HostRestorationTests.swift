@@ -7,7 +7,8 @@ import Testing
 struct HostRestorationTests {
     @Test("only a host's own issuer says that the host was restored, and no changed byte is believed")
     func signature() {
-        let (own, other) = (TrustFixture.signing(1), TrustFixture.signing(2))
+        let own = TrustFixture.signing(1)
+        let other = TrustFixture.signing(2)
         let restoration = HostRestoration(at: TrustFixture.now, signedBy: own)
         #expect(HostRestoration(canonical: restoration.encoded, of: own.publicKey) == restoration)
         #expect(HostRestoration(canonical: restoration.encoded, of: other.publicKey) == nil)

@@ -12,7 +12,7 @@ enum JoinProperties {
         ("invitation-code", code), ("invitation-text", text), ("join-request", request),
         ("join-answer", answer), ("host-order", order), ("host-reply", reply), ("host-register", register),
         ("invitations", invitations), ("invitation-secrets", secrets),
-        ("join-session", session), ("known-hosts", knownHosts), ("host-greeting", greeting),
+        ("join-session", session), ("known-hosts", knownHosts), ("host-greeting", hello),
         ("manager-statement", statement), ("managers-bundle", bundle), ("backup-label", label),
     ]
 
@@ -27,7 +27,7 @@ enum JoinProperties {
         let pattern = IdentityPattern(namespace: .any, name: .any)
         let host = HostRegister.Host(
             name: "b", key: key.publicKey, names: [pattern], joined: TrustFixture.now)
-        let code = try InvitationCodeTests.code([
+        let code = try JoinTokenTests.code([
             .name("a.example", port: 1), .endpoint(Endpoint(IPAddress(v4: 1), 2)),
         ])
         var knownHosts = KnownHosts(domain: fixture.bundle.id)
@@ -36,7 +36,7 @@ enum JoinProperties {
         known.endpoints = [Endpoint(IPAddress(v4: 1), 2)]
         _ = knownHosts.saw(known)
         var guest = try JoinSession(
-            joiningBy: InvitationCodeTests.secret, ephemeral: TrustFixture.exchange(1))
+            joiningBy: JoinTokenTests.secret, ephemeral: TrustFixture.exchange(1))
         var first = try ManagerFixture(1)
         var second = try first.admit(2)
         try second.sign(.removal, first, keeping: [second.id])
@@ -58,7 +58,7 @@ enum JoinProperties {
             try invited(host).invitations(in: "boot", at: now) ?? [],
             SavedInvitation.encoded([
                 SavedInvitation(
-                    InvitationCodeTests.secret, until: InvitationEnd(now.monotonic, in: "boot", at: now))
+                    JoinTokenTests.secret, until: InvitationEnd(now.monotonic, in: "boot", at: now))
             ]),
             guest.takeOutput(),
         ]
@@ -83,15 +83,15 @@ enum JoinProperties {
     }
 
     @Sendable private static func code(_ bytes: [UInt8]) {
-        guard let code = try? InvitationCode(parsing: bytes) else { return }
+        guard let code = try? JoinToken(parsing: bytes) else { return }
         precondition(
-            code.encoded == bytes && (1...Limits.invitationPlacesMaximum).contains(code.places.count))
+            code.encoded == bytes && (1...Limits.invitationEndpointsMaximum).contains(code.addresses.count))
     }
 
     /// Whatever is typed for a code is that code, printed again.
     @Sendable private static func text(_ bytes: [UInt8]) {
-        guard let code = try? InvitationCode(typed: String(decoding: bytes, as: UTF8.self)) else { return }
-        precondition((try? InvitationCode(typed: code.text)) == code)
+        guard let code = try? JoinToken(typed: String(decoding: bytes, as: UTF8.self)) else { return }
+        precondition((try? JoinToken(typed: code.text)) == code)
     }
 
     @Sendable private static func request(_ bytes: [UInt8]) {
@@ -123,7 +123,7 @@ enum JoinProperties {
 
     private static func invited(_ host: HostRegister.Host) throws -> HostRegister {
         var register = HostRegister()
-        let secret = InvitationCodeTests.secret
+        let secret = JoinTokenTests.secret
         try register.invite(
             SHA256.hash(secret.proof), toRun: host.names, places: 2, for: .seconds(9), at: now.monotonic)
         let spec = TrustRequest(host: host.name, issuerKey: host.key)
@@ -151,20 +151,20 @@ enum JoinProperties {
     }
 
     /// The plain text is reached by sealing it here: nothing else would open.
-    @Sendable private static func greeting(_ bytes: [UInt8]) {
+    @Sendable private static func hello(_ bytes: [UInt8]) {
         let key = DiscoveryKey([UInt8](repeating: 1, count: 32))!
         precondition(LANAnnouncement(opening: bytes, under: key) == nil)
         let salt = [UInt8](repeating: 2, count: LANAnnouncement.saltBytes)
         let datagram = LANAnnouncement.sealed(plain: bytes, under: key, salt: salt)
-        guard let greeting = LANAnnouncement(opening: datagram, under: key) else { return }
-        let again = greeting.sealed(under: key, salt: salt)
-        precondition(LANAnnouncement(opening: again, under: key) == greeting)
+        guard let hello = LANAnnouncement(opening: datagram, under: key) else { return }
+        let again = hello.sealed(under: key, salt: salt)
+        precondition(LANAnnouncement(opening: again, under: key) == hello)
     }
 
     /// Nobody without the code gets an answer.
     @Sendable private static func session(_ bytes: [UInt8]) {
         var host = JoinSession(
-            answering: InvitationCodeTests.secret, ephemeral: TrustFixture.exchange(2))
+            answering: JoinTokenTests.secret, ephemeral: TrustFixture.exchange(2))
         _ = try? host.receive(bytes)
         precondition(!host.isEstablished || !host.takeOutput().isEmpty)
     }

@@ -7,11 +7,11 @@ import Testing
 @Suite("Session of a host that joins")
 struct JoinSessionTests {
     private func pair(
-        _ guest: InvitationSecret = InvitationCodeTests.secret
+        _ guest: InvitationSecret = JoinTokenTests.secret
     ) throws -> (guest: JoinSession, host: JoinSession) {
         (
             try JoinSession(joiningBy: guest, ephemeral: TrustFixture.exchange(1)),
-            JoinSession(answering: InvitationCodeTests.secret, ephemeral: TrustFixture.exchange(2))
+            JoinSession(answering: JoinTokenTests.secret, ephemeral: TrustFixture.exchange(2))
         )
     }
 
@@ -21,7 +21,8 @@ struct JoinSessionTests {
     func succeeds(chunk: Int) throws {
         var (guest, host) = try pair()
         func carry(_ from: inout JoinSession, _ to: inout JoinSession) throws -> [[UInt8]] {
-            var (rest, said) = (from.takeOutput()[...], [[UInt8]]())
+            var rest = from.takeOutput()[...]
+            var said = [[UInt8]]()
             while !rest.isEmpty {
                 said += try to.receive(Array(rest.prefix(chunk)))
                 rest = rest.dropFirst(chunk)
@@ -43,7 +44,7 @@ struct JoinSessionTests {
     }
 
     @Test("who doesn't know it gets no answer, and nobody else can give one")
-    func strangers() throws {
+    func outsiders() throws {
         let other = try #require(InvitationSecret([UInt8](repeating: 1, count: 16)))
         var (guest, host) = try pair(other)
         let flight = guest.takeOutput()

@@ -65,7 +65,8 @@ import Testing
         }
         var effects: [SidecarCore.Effect] = []
         core.handle(.configuration(configuration), at: core.now, effects: &effects)
-        let (web, db) = (answer("web", core), answer("my-db.shop.mesh", core))
+        let web = answer("web", core)
+        let db = answer("my-db.shop.mesh", core)
         // The other half of the numbers are questions for IPv6.
         var count = 0
         for number in stride(from: UInt64(2), to: 202, by: 2) {

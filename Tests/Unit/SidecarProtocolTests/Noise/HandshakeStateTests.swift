@@ -41,7 +41,8 @@ import Testing
         #expect(initiator.isComplete && responder.isComplete && !initiator.isOurTurn)
         #expect(initiator.remoteStaticKey == Self.pair(2).publicKey)
         #expect(responder.remoteStaticKey == Self.pair(1).publicKey)
-        let (left, right) = (initiator.split(), responder.split())
+        let left = initiator.split()
+        let right = responder.split()
         #expect(left.handshakeHash == right.handshakeHash && left.handshakeHash.count == 32)
     }
 

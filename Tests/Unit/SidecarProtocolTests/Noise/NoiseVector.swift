@@ -57,7 +57,8 @@ struct NoiseVector {
                 s: side.s, e: side.e, rs: side.rs, presharedKeys: side.presharedKeys)
         }
         for (index, message) in messages.prefix(pattern.messages.count).enumerated() {
-            let (writer, reader) = (index % 2, 1 - index % 2)
+            let writer = index % 2
+            let reader = 1 - index % 2
             let written = try sides[writer].writeMessage(payload: message.payload)
             check(written == message.ciphertext, "message \(index)")
             let read = try? sides[reader].readMessage(message.ciphertext)
@@ -78,7 +79,8 @@ struct NoiseVector {
         check(transports.allSatisfy { $0.handshakeHash == agreed }, "handshake hash")
         for (index, message) in messages.enumerated().dropFirst(pattern.messages.count) {
             let writer = transportWriter(index, after: pattern.messages.count)
-            let (text, sealed) = (message.payload, message.ciphertext)
+            let text = message.payload
+            let sealed = message.ciphertext
             check(
                 try transports[writer].send.encrypt(associatedData: [], plaintext: text) == sealed,
                 "transport message \(index)")

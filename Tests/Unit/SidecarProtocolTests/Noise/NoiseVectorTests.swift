@@ -3,13 +3,13 @@ import SidecarProtocol
 import Testing
 
 @Suite struct NoiseVectorTests {
-    /// `shared/corpus/noise` beside any folder above this file; nil where there is none.
+    /// `shared/corpus/noise` beside any directory above this file; nil where there is none.
     private static func corpus(_ file: String) -> String? {
-        var folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        while folder.path != "/" {
-            let path = folder.appendingPathComponent("shared/corpus/noise/\(file)").path
+        var directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+        while directory.path != "/" {
+            let path = directory.appendingPathComponent("shared/corpus/noise/\(file)").path
             if FileManager.default.isReadableFile(atPath: path) { return path }
-            folder.deleteLastPathComponent()
+            directory.deleteLastPathComponent()
         }
         return nil
     }

@@ -33,7 +33,9 @@ import Testing
     func converse(_ asker: inout Exchange, _ giver: inout Exchange, _ first: [Exchange.Event])
         -> (events: [Exchange.Event], requests: Int)
     {
-        var (waiting, others, requests) = (first, [Exchange.Event](), 0)
+        var waiting = first
+        var others = [Exchange.Event]()
+        var requests = 0
         while !waiting.isEmpty {
             let event = waiting.removeFirst()
             guard case .send(_, let message) = event else {
@@ -73,7 +75,8 @@ import Testing
 
     @Test("a large policy is read aside: nothing else is fetched meanwhile, and its peer may go")
     func readAside() throws {
-        let (policy, later) = (try fixture.large(), try fixture.sign(fixture.document(epoch: 9)))
+        let policy = try fixture.large()
+        let later = try fixture.sign(fixture.document(epoch: 9))
         var giver = exchange(holding: policy)
         var asker = Exchange(domain: fixture.trust.bundle.id, readsAside: true)
         let result = converse(&asker, &giver, asker.heard(policy.head, from: 1, at: start.monotonic))
@@ -149,9 +152,8 @@ import Testing
 
     @Test("who sends another policy than the head says loses its turn, and the next is asked")
     func wrongHead() throws {
-        let (first, second) = (
-            try fixture.sign(fixture.document(epoch: 1)), try fixture.sign(fixture.document(epoch: 2))
-        )
+        let first = try fixture.sign(fixture.document(epoch: 1))
+        let second = try fixture.sign(fixture.document(epoch: 2))
         var asker = exchange()
         _ = asker.heard(second.head, from: 1, at: start.monotonic)
         #expect(asker.heard(second.head, from: 2, at: start.monotonic).isEmpty)
@@ -216,9 +218,8 @@ import Testing
 
     @Test("a policy that was replaced meanwhile is answered by the newer head")
     func replaced() throws {
-        let (first, second) = (
-            try fixture.sign(fixture.document(epoch: 1)), try fixture.sign(fixture.document(epoch: 2))
-        )
+        let first = try fixture.sign(fixture.document(epoch: 1))
+        let second = try fixture.sign(fixture.document(epoch: 2))
         var giver = exchange(holding: second)
         #expect(messages(say(.request(first.head, offset: 0), to: &giver)) == [.head(second.head)])
         var asker = exchange()
@@ -251,7 +252,8 @@ import Testing
             ])
             return (try? PolicyMessage(item)) != nil
         }
-        let (most, part) = (Limits.policyBytesMaximum, Limits.policyPartBytesMaximum)
+        let most = Limits.policyBytesMaximum
+        let part = Limits.policyPartBytesMaximum
         #expect(read(0, most, part) && !read(0, most + 1, part) && !read(0, most, part + 1))
         #expect(read(most - 1, most, 1) && !read(most, most, 1) && !read(most - 1, most, 2) && !read(0, 9, 0))
         func request(_ offset: Int) -> Bool {

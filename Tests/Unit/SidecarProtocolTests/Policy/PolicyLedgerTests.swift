@@ -110,9 +110,8 @@ import Testing
     @Test("the rules of the file that was signed last hold, and those of a lock don't count as new")
     func rules() throws {
         var hosts = try signers(2)
-        let (first, second) = (
-            [PolicyFixture.rule(.deny, "first")], [PolicyFixture.rule(.deny, "second", to: "b")]
-        )
+        let first = [PolicyFixture.rule(.deny, "first")]
+        let second = [PolicyFixture.rule(.deny, "second", to: "b")]
         _ = try hosts[0].sign(trust, at: TrustFixture.now, file: first)
         try meet(&hosts, 0, 1)
         _ = try hosts[1].sign(trust, at: TrustFixture.now + .seconds(10), file: second)
@@ -230,7 +229,8 @@ import Testing
             default: break
             }
             for _ in 0..<4 {
-                let (one, other) = (numbers.below(4), numbers.below(4))
+                let one = numbers.below(4)
+                let other = numbers.below(4)
                 if one != other, side[one] == side[other] { try meet(&hosts, one, other) }
             }
         }

@@ -32,7 +32,7 @@ import Testing
         #expect(problems(rule) == [.emptyList("from")])
         var document = fixture.document()
         document.locks = [PolicyLock(PolicyFixture.pattern("*/*"), until: now, reason: "")]
-        #expect(document.problems.map(\.place) == ["locks[0]"])
+        #expect(document.problems.map(\.location) == ["locks[0]"])
         #expect(throws: PolicyError.problems(first: document.problems[0], count: 1)) {
             try document.signed(by: fixture.keys, certificate: fixture.certificate)
         }
@@ -74,6 +74,6 @@ import Testing
         rules.append(PolicyFixture.rule(.deny, "again", ports: [5]))
         let problems = fixture.document(rules).problems
         #expect(problems.map(\.kind) == [.duplicate(of: 5), .covered(by: 77)])
-        #expect(problems.map(\.place) == ["deny[202] \"again\"", "allow[200] \"covered\""])
+        #expect(problems.map(\.location) == ["deny[202] \"again\"", "allow[200] \"covered\""])
     }
 }

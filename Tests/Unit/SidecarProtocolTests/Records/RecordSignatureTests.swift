@@ -29,8 +29,8 @@ struct RecordSignatureTests {
             change(&other)
             #expect(!other.isValid(signature: signature, by: key.publicKey))
         }
-        let stranger = SigningKeyPair(seed: [UInt8](repeating: 2, count: 32))
-        #expect(!statement.isValid(signature: signature, by: stranger.publicKey))
+        let outsider = SigningKeyPair(seed: [UInt8](repeating: 2, count: 32))
+        #expect(!statement.isValid(signature: signature, by: outsider.publicKey))
         for count in [0, 63, 65] {
             #expect(!statement.isValid(signature: [UInt8](repeating: 0, count: count), by: key.publicKey))
         }
@@ -61,10 +61,10 @@ struct RecordSignatureTests {
         #expect(signer.markDue == nil && signer.deadline == nil)
         for _ in 0..<(Limits.recordSignatureLines - 1) { signer.wrote(at: start.monotonic) }
         #expect(signer.markDue == nil && signer.hasUnsigned)
-        #expect(signer.deadline == start.monotonic + Limits.recordSignatureSpan)
+        #expect(signer.deadline == start.monotonic + Limits.recordSignatureInterval)
         signer.wrote(at: start.monotonic + .seconds(5))
         #expect(signer.markDue == .periodic)
-        #expect(signer.deadline == start.monotonic + Limits.recordSignatureSpan)
+        #expect(signer.deadline == start.monotonic + Limits.recordSignatureInterval)
         _ = signer.sign(.periodic, chain: [UInt8](repeating: 0, count: 32), at: start)
         #expect(signer.markDue == nil && signer.deadline == nil && !signer.hasUnsigned)
     }

@@ -93,7 +93,7 @@ struct RefusalTests {
         var refused = record("web.mesh", rule: rule)
         refused.port = ServicePort(port, .tcp)
         #expect(refused.remedy?.description == wanted)
-        #expect(refused.complaint == "refused web.mesh: \(rule); \(wanted)")
+        #expect(refused.refusalMessage == "refused web.mesh: \(rule); \(wanted)")
         refused.event = .open
         #expect(refused.remedy == nil)
     }

@@ -15,7 +15,7 @@ import Workloads
             notBefore: TrustFixture.now, notAfter: TrustFixture.now + .seconds(60), serial: 9)
         contents.names = [IdentityPattern(namespace: .any, name: .any)]
         let web = try WorkloadName(namespace: "shop", name: "web")
-        let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
+        let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", directory: "/")
         var order = PlacementOrder(
             domain: trust.bundle.id, issuedAt: TrustFixture.now,
             subject: .run(spec, isStopped: false, turn: 3))
@@ -35,7 +35,8 @@ import Workloads
 
     @Test("no damage to an order on a host's disk ends its reader")
     func mutationsOfStored() throws {
-        var spec = WorkloadSpec(workload: .domainStore, configuration: [1], source: "/web.yaml", folder: "/")
+        var spec = WorkloadSpec(
+            workload: .domainStore, configuration: [1], source: "/web.yaml", directory: "/")
         spec.statedLaunchVersion = 7
         let order = PlacementOrder(
             domain: nil, issuedAt: TrustFixture.now, subject: .run(spec, isStopped: true, turn: 3))

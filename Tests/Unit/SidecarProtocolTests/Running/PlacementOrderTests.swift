@@ -28,7 +28,7 @@ struct PlacementOrderTests {
         _ subject: PlacementOrder.Subject? = nil, at time: WallTime = TrustFixture.now
     ) throws -> PlacementOrder {
         let web = try WorkloadName(namespace: "shop", name: "web")
-        let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
+        let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", directory: "/")
         return PlacementOrder(
             domain: domain.bundle.id, issuedAt: time,
             subject: subject ?? .run(spec, isStopped: false, turn: 3))
@@ -93,15 +93,15 @@ struct PlacementOrderTests {
         #expect(try PlacementOrder(canonical: bytes, verifiedBy: domain.bundle, but: [other]) == order())
     }
 
-    @Test("a version is another one where programs have to start anew, and for no other reason")
+    @Test("a version is another one where programs have to start again, and for no other reason")
     func versions() throws {
         let order = try order()
         guard case .run(var spec, _, let turn) = order.subject else { return }
         func version(_ spec: WorkloadSpec, _ turn: UInt64) throws -> UInt64 {
             try self.order(.run(spec, isStopped: true, turn: turn)).version
         }
-        spec.place.count = .number(5)
-        spec.surroundings = ["PATH=/bin"]
+        spec.placement.count = .number(5)
+        spec.inheritedEnvironment = ["PATH=/bin"]
         #expect(try version(spec, turn) == order.version)
         #expect(try version(spec, turn + 1) != order.version)
         spec.configuration = [2]

@@ -7,9 +7,10 @@ import Testing
     static var order: ProgramOrder {
         var order = ProgramOrder(words: [Array("ls".utf8), [], [0xFF, 0x20]])
         order.environment = [Array("A=b".utf8)]
-        order.folder = Array("/tmp".utf8)
+        order.directory = Array("/tmp".utf8)
         order.hasTerminal = true
-        (order.run, order.stopSignal) = ("web", 3)
+        order.run = "web"
+        order.stopSignal = 3
         return order
     }
 

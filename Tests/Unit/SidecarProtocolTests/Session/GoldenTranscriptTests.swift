@@ -116,18 +116,18 @@ struct GoldenTranscriptTests {
 
     // MARK: Files
 
-    private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+    private static let directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         .deletingLastPathComponent().appendingPathComponent("Transcripts")
 
     private static func lines(_ name: String) throws -> [String] {
-        try String(contentsOf: folder.appendingPathComponent(name + ".txt"), encoding: .utf8)
+        try String(contentsOf: directory.appendingPathComponent(name + ".txt"), encoding: .utf8)
             .split(separator: "\n").map(String.init)
     }
 
     private func expect(_ lines: [String], equals name: String) throws {
         if ProcessInfo.processInfo.environment["MESH_WRITE_TRANSCRIPTS"] == "1" {
             try (lines.joined(separator: "\n") + "\n").write(
-                to: Self.folder.appendingPathComponent(name + ".txt"), atomically: true, encoding: .utf8)
+                to: Self.directory.appendingPathComponent(name + ".txt"), atomically: true, encoding: .utf8)
         }
         let golden = try Self.lines(name)
         #expect(lines.count == golden.count)

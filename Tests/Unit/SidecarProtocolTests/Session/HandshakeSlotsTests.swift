@@ -43,41 +43,41 @@ struct HandshakeSlotsTests {
         #expect(slots.silentCount == 4)
     }
 
-    @Test("a flood from many sources, of which none says anything, leaves who has greeted alone")
+    @Test("a flood from many sources, of which none says anything, leaves begun handshakes alone")
     func flood() {
         var slots = slots()
         _ = slots.enter(-1, from: source(0), at: now)
-        #expect(slots.greet(-1) == nil)
+        #expect(slots.beginHandshake(-1) == nil)
         for number in 0..<10_000 {
             let verdict = slots.enter(number, from: source(1 + UInt32(number % 500)), at: now)
             guard case .enters(let closing) = verdict else { continue }
             #expect(!closing.contains(-1))
             #expect(slots.silentCount <= Limits.silentConnectionsMaximum)
         }
-        #expect(slots.greetedCount == 1)
+        #expect(slots.handshakingCount == 1)
         slots.leave(-1)
-        #expect(slots.greetedCount == 0)
+        #expect(slots.handshakingCount == 0)
     }
 
     @Test("one more handshake than there are slots for costs the oldest")
-    func greeted() {
-        var slots = slots { $0.greeted = 2 }
+    func handshaking() {
+        var slots = slots { $0.handshaking = 2 }
         for number in 0..<3 { _ = slots.enter(number, from: source(1), at: now) }
-        #expect(slots.greet(0) == nil && slots.greet(1) == nil)
-        #expect(slots.greet(2) == 0)
-        #expect(slots.greet(2) == nil, "it has greeted already")
-        #expect(slots.greet(77) == nil, "nobody knows it")
-        #expect(slots.silentCount == 0 && slots.greetedCount == 2)
+        #expect(slots.beginHandshake(0) == nil && slots.beginHandshake(1) == nil)
+        #expect(slots.beginHandshake(2) == 0)
+        #expect(slots.beginHandshake(2) == nil, "it has greeted already")
+        #expect(slots.beginHandshake(77) == nil, "nobody knows it")
+        #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
 
-    @Test("who is known to be right as it comes has a greeted slot, and one too many costs the oldest")
+    @Test("who is known to be right as it comes has a handshake's slot, and one too many costs the oldest")
     func admitted() {
-        var slots = slots { $0.greeted = 2 }
+        var slots = slots { $0.handshaking = 2 }
         #expect(slots.admit(0) == nil && slots.admit(1) == nil)
         #expect(slots.admit(2) == 0)
         slots.leave(1)
         #expect(slots.admit(3) == nil)
-        #expect(slots.silentCount == 0 && slots.greetedCount == 2)
+        #expect(slots.silentCount == 0 && slots.handshakingCount == 2)
     }
 
     @Test("who says nothing for a handshake's time loses its slot")
@@ -86,7 +86,7 @@ struct HandshakeSlotsTests {
         let later = now + .seconds(1)
         #expect(slots.hold(0, from: source(1), at: now).isEmpty)
         #expect(slots.hold(1, from: source(1), at: later).isEmpty)
-        let end = now + Limits.handshakeSpan
+        let end = now + Limits.handshakeTimeout
         #expect(slots.expire(at: MonotonicTime(nanoseconds: end.nanoseconds - 1)).isEmpty)
         #expect(slots.expire(at: end) == [0])
         #expect(slots.expire(at: end).isEmpty && slots.silentCount == 1)

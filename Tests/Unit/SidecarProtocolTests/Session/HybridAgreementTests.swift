@@ -62,7 +62,8 @@ struct HybridAgreementTests {
         let seed =
             "e34a701c4c87582f42264ee422d3c684d97611f2523efe0c998af05056d693dc"
             + "a85768f3486bd32a01bf9a8f21ea938e648eae4e5448c34c3eb88820b159eedd"
-        let (kem, bytes) = (try #require(library), try #require([UInt8](hex: seed)))
+        let kem = try #require(library)
+        let bytes = try #require([UInt8](hex: seed))
         let key = try #require(MLKEM.KeyPair(kem, seed: SecretBytes(copying: bytes))).publicKey
         #expect(SHA256.hash(key).hex == "7799c9d8eef172aa78c073514f2f039c240de8c5cb61bca82ba0bc46041ce279")
     }

@@ -91,7 +91,8 @@ enum NodeSessionProperties {
 
     private static let transcript: Transcript = {
         do {
-            let (one, two) = (try credential(1), try credential(2))
+            let one = try credential(1)
+            let two = try credential(2)
             var dialling = try NodeSession(dialling: one, makeEphemeral: { key(11) }, at: now)
             var accepting = NodeSession(accepting: two, makeEphemeral: { key(12) }, at: now)
             let unstarted = accepting

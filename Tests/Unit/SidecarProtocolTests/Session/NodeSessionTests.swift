@@ -15,7 +15,8 @@ private final class NodePair {
     private(set) var keysMade = 0
 
     init(_ dialling: Credential, _ accepting: Credential) throws {
-        let (one, two) = (TestEphemerals(10), TestEphemerals(100))
+        let one = TestEphemerals(10)
+        let two = TestEphemerals(100)
         sessions = [try NodeSession(dialling: dialling, makeEphemeral: one.next, at: now)]
         sessions.append(
             NodeSession(
@@ -59,9 +60,9 @@ private final class NodePair {
         }
     }
 
-    func advance(_ span: MonotonicTime.Span) {
-        now.monotonic = now.monotonic + span
-        now.wall = now.wall + span
+    func advance(_ duration: MonotonicTime.Duration) {
+        now.monotonic = now.monotonic + duration
+        now.wall = now.wall + duration
     }
 
     func passTime(_ end: Int) -> SessionError? {
@@ -161,7 +162,8 @@ struct NodeSessionTests {
     @Test("a flipped bit in any byte of the handshake ends it, on one side at least", arguments: [0, 1])
     func flippedBits(receiver: Int) throws {
         let domain = try TestDomain()
-        let (one, two) = (try domain.host(50), try domain.host(60))
+        let one = try domain.host(50)
+        let two = try domain.host(60)
         var lengths: [Int] = []
         let whole = try NodePair(one, two)
         whole.tamper = { if $0 == receiver { lengths.append($1.count) } }
@@ -176,7 +178,7 @@ struct NodeSessionTests {
             }
             pair.pump()
             // A length that grew is waited for, until the handshake's time is over.
-            pair.advance(Limits.handshakeSpan)
+            pair.advance(Limits.handshakeTimeout)
             #expect(
                 pair.errors != [nil, nil] || pair.passTime(0) != nil || pair.passTime(1) != nil,
                 "byte \(index)")
@@ -239,23 +241,23 @@ struct NodeSessionTests {
     func handshakeTimeout() throws {
         let domain = try TestDomain()
         let pair = try NodePair(try domain.host(50), try domain.host(60))
-        #expect(pair.sessions[1].nextDeadline == pair.now.monotonic + Limits.handshakeSpan)
-        pair.advance(Limits.handshakeSpan - .milliseconds(1))
+        #expect(pair.sessions[1].nextDeadline == pair.now.monotonic + Limits.handshakeTimeout)
+        pair.advance(Limits.handshakeTimeout - .milliseconds(1))
         #expect(pair.passTime(0) == nil && pair.passTime(1) == nil)
         pair.advance(.milliseconds(1))
         #expect(pair.passTime(0) == .handshakeTimeout && pair.passTime(1) == .handshakeTimeout)
     }
 
-    @Test("sessions without news stay, while both ends are heard; silence ends one")
+    @Test("sessions without updates stay, while both ends are heard; silence ends one")
     func silence() throws {
         let pair = try NodePair.established()
         for _ in 0..<10 {
-            pair.advance(Limits.pingSpan)
+            pair.advance(Limits.pingDuration)
             #expect(pair.passTime(0) == nil && pair.passTime(1) == nil)
             pair.pump()
         }
         #expect(pair.errors == [nil, nil])
-        pair.advance(Limits.silenceSpan)
+        pair.advance(Limits.silenceTimeout)
         #expect(pair.passTime(0) == .silence)
     }
 
@@ -278,8 +280,10 @@ struct NodeSessionTests {
     }
 }
 
-extension MonotonicTime.Span {
-    fileprivate static func - (span: MonotonicTime.Span, other: MonotonicTime.Span) -> MonotonicTime.Span {
-        MonotonicTime.Span(nanoseconds: span.nanoseconds - other.nanoseconds)
+extension MonotonicTime.Duration {
+    fileprivate static func - (duration: MonotonicTime.Duration, other: MonotonicTime.Duration)
+        -> MonotonicTime.Duration
+    {
+        MonotonicTime.Duration(nanoseconds: duration.nanoseconds - other.nanoseconds)
     }
 }

@@ -14,7 +14,8 @@ struct TestDomain {
     init(_ name: String = "mesh.test", seed: UInt8 = 1) throws {
         let rootKey = SigningKeyPair(seed: [UInt8](repeating: seed, count: 32))
         issuerKey = SigningKeyPair(seed: [UInt8](repeating: seed &+ 1, count: 32))
-        let (begin, end) = (WallTime(seconds: 1_600_000_000), WallTime(seconds: 1_900_000_000))
+        let begin = WallTime(seconds: 1_600_000_000)
+        let end = WallTime(seconds: 1_900_000_000)
         let root = try CertificateContents(
             kind: .root, trustDomain: name, subject: nil, signingKey: rootKey.publicKey,
             notBefore: begin, notAfter: end, serial: 1
@@ -135,7 +136,8 @@ final class SessionPair {
             endpoints: [], staticKey: calleeKey ?? callee.staticKey.publicKey,
             workload: try WorkloadName(namespace: "default", name: name),
             topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: announced)
-        let (one, two) = (TestEphemerals(10), TestEphemerals(100))
+        let one = TestEphemerals(10)
+        let two = TestEphemerals(100)
         ends = [
             End(
                 try Session(
@@ -160,9 +162,9 @@ final class SessionPair {
         return pair
     }
 
-    func advance(_ span: MonotonicTime.Span) {
-        now.monotonic = now.monotonic + span
-        now.wall = WallTime(milliseconds: now.wall.milliseconds + Int64(span.milliseconds))
+    func advance(_ duration: MonotonicTime.Duration) {
+        now.monotonic = now.monotonic + duration
+        now.wall = WallTime(milliseconds: now.wall.milliseconds + Int64(duration.milliseconds))
     }
 
     /// Moves bytes to and fro until nothing moves any more.

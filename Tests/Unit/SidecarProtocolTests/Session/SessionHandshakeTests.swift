@@ -9,9 +9,8 @@ struct SessionHandshakeTests {
     @Test("both sides come to know each other's certificate, and the same hash")
     func succeeds() throws {
         let pair = try SessionPair.established()
-        let (caller, callee) = (
-            try #require(pair.ends[0].peer), try #require(pair.ends[1].peer)
-        )
+        let caller = try #require(pair.ends[0].peer)
+        let callee = try #require(pair.ends[1].peer)
         #expect(caller.certificate.identity?.description == "spiffe://mesh.test/ns/default/w/web")
         #expect(callee.certificate.identity?.description == "spiffe://mesh.test/ns/default/w/client")
         #expect(caller.handshakeHash == callee.handshakeHash)
@@ -92,7 +91,8 @@ struct SessionHandshakeTests {
 
     @Test("a caller of another domain is refused")
     func otherDomain() throws {
-        let (ours, theirs) = (try TestDomain(), try TestDomain("other.test", seed: 77))
+        let ours = try TestDomain()
+        let theirs = try TestDomain("other.test", seed: 77)
         let pair = try SessionPair(
             caller: theirs.credential("client", key: 50), callee: ours.credential("web", key: 60))
         pair.pump()
@@ -234,9 +234,8 @@ struct SessionHandshakeTests {
     @Test("a flipped bit anywhere in the handshake closes it", arguments: 0..<3)
     func flippedBit(message: Int) throws {
         let domain = try TestDomain()
-        let (caller, callee) = (
-            try domain.credential("client", key: 50), try domain.credential("web", key: 60)
-        )
+        let caller = try domain.credential("client", key: 50)
+        let callee = try domain.credential("web", key: 60)
         for step in stride(from: 0, to: 8 * 700, by: 37) {
             let pair = try SessionPair(caller: caller, callee: callee)
             var sent = 0
@@ -261,8 +260,8 @@ struct SessionHandshakeTests {
         let domain = try TestDomain()
         let pair = try SessionPair(
             caller: domain.credential("client", key: 50), callee: domain.credential("web", key: 60))
-        #expect(pair.ends[1].session.nextDeadline == pair.now.monotonic + Limits.handshakeSpan)
-        pair.advance(.milliseconds(Limits.handshakeSpan.milliseconds - 1))
+        #expect(pair.ends[1].session.nextDeadline == pair.now.monotonic + Limits.handshakeTimeout)
+        pair.advance(.milliseconds(Limits.handshakeTimeout.milliseconds - 1))
         try pair.ends[1].session.passTime(at: pair.now)
         pair.advance(.milliseconds(1))
         #expect(throws: SessionError.handshakeTimeout) {

@@ -130,9 +130,8 @@ struct SessionMutationTests {
     func randomFlights(seed: UInt64) throws {
         var numbers = SeededNumbers(state: seed)
         let domain = try TestDomain()
-        let (caller, callee) = (
-            try domain.credential("client", key: 50), try domain.credential("web", key: 60)
-        )
+        let caller = try domain.credential("client", key: 50)
+        let callee = try domain.credential("web", key: 60)
         let pair = try SessionPair(caller: caller, callee: callee)
         _ = pair.flush(0)
         let flight = pair.ends[1].wire

@@ -87,7 +87,7 @@ struct SessionRekeyTests {
     @Test("an hour after the last handshake there is another")
     func hourly() throws {
         let pair = try SessionPair.established()
-        while pair.now.monotonic < MonotonicTime(nanoseconds: 1_000_000_000) + Limits.rekeySpan {
+        while pair.now.monotonic < MonotonicTime(nanoseconds: 1_000_000_000) + Limits.rekeyInterval {
             #expect(pair.ends.map(\.handshakes) == [1, 1])
             pair.advance(.seconds(10))
             for end in 0...1 { try pair.ends[end].session.passTime(at: pair.now) }
@@ -116,7 +116,7 @@ struct SessionRekeyTests {
     func timeout() throws {
         let pair = try SessionPair.established()
         pair.ends[0].session.beginRekey(at: pair.now.monotonic)
-        pair.advance(Limits.silenceSpan)
+        pair.advance(Limits.silenceTimeout)
         #expect(throws: SessionError.handshakeTimeout) {
             try pair.ends[0].session.passTime(at: pair.now)
         }
@@ -130,7 +130,7 @@ struct SessionRekeyTests {
         // Its answer is lost, so that the one that began goes on no further.
         pair.tamper = { receiver, bytes in if receiver == 0 { bytes = [] } }
         pair.pump()
-        pair.advance(Limits.silenceSpan)
+        pair.advance(Limits.silenceTimeout)
         #expect(throws: SessionError.handshakeTimeout) {
             try pair.ends[1].session.passTime(at: pair.now)
         }
@@ -149,13 +149,13 @@ struct SessionRekeyTests {
     @Test("a silent peer is asked, and given up after its time")
     func silence() throws {
         let pair = try SessionPair.established()
-        pair.advance(Limits.pingSpan)
+        pair.advance(Limits.pingDuration)
         try pair.ends[0].session.passTime(at: pair.now)
         #expect(pair.ends[0].session.flushByteCount > 0)
         pair.advance(.milliseconds(5))
         pair.pump()
         #expect(pair.ends[0].session.roundTrip == .milliseconds(5))
-        pair.advance(.milliseconds(Limits.silenceSpan.milliseconds - 1))
+        pair.advance(.milliseconds(Limits.silenceTimeout.milliseconds - 1))
         try pair.ends[0].session.passTime(at: pair.now)
         pair.advance(.milliseconds(1))
         #expect(throws: SessionError.silence) { try pair.ends[0].session.passTime(at: pair.now) }

@@ -79,7 +79,8 @@ struct SessionStreamTests {
     @Test("a reader that takes nothing stops its sender at the window, and no other stream")
     func credit() throws {
         let pair = try SessionPair.established()
-        let (slow, quick) = (pair.openStream(), pair.openStream())
+        let slow = pair.openStream()
+        let quick = pair.openStream()
         pair.ends[1].consumes = false
         let window = Limits.streamWindowInitialBytes
         #expect(
@@ -147,16 +148,16 @@ struct SessionStreamTests {
     func growthByRoundTrip() {
         let initial = Limits.streamWindowInitialBytes
         let begin = MonotonicTime(nanoseconds: 1_000)
-        for (span, roundTrip, grant) in [
-            (MonotonicTime.Span.milliseconds(20), MonotonicTime.Span.milliseconds(10), 2 * initial),
-            (MonotonicTime.Span(nanoseconds: 20_000_001), .milliseconds(10), initial),
+        for (duration, roundTrip, grant) in [
+            (MonotonicTime.Duration.milliseconds(20), MonotonicTime.Duration.milliseconds(10), 2 * initial),
+            (MonotonicTime.Duration(nanoseconds: 20_000_001), .milliseconds(10), initial),
             (.milliseconds(0), nil, initial),
         ] {
             var window = ReceiveWindow()
             let isWithin = window.receive(initial, at: begin)
             #expect(isWithin)
             let given = window.take(
-                initial, at: begin + span, roundTrip: roundTrip, growthRoom: .max)
+                initial, at: begin + duration, roundTrip: roundTrip, growthRoom: .max)
             #expect(given == grant)
         }
     }
@@ -164,14 +165,15 @@ struct SessionStreamTests {
     @Test("a quick stream borrows a larger window while it is alone, and repays it beside another")
     func loan() throws {
         let pair = try SessionPair.established()
-        let (bulk, other) = (pair.openStream(), pair.openStream())
+        let bulk = pair.openStream()
+        let other = pair.openStream()
         let receiver: Session = pair.ends[1].session
         var total = 0
         /// A gigabyte a second. Returns the window after it.
         func run(besideOther: Bool) -> Int? {
             for _ in 0..<100 {
                 if besideOther { pair.send([1], on: other, from: 0) }
-                pair.advance(MonotonicTime.Span(nanoseconds: 100_000))
+                pair.advance(MonotonicTime.Duration(nanoseconds: 100_000))
                 send(Array(large[..<100_000]), on: bulk, from: 0, in: pair)
                 total += 100_000
             }
@@ -193,14 +195,15 @@ struct SessionStreamTests {
         var numbers = SeededRandom(seed: 47)
         var window = ReceiveWindow()
         var now = MonotonicTime(nanoseconds: 1)
-        var (credit, waiting) = (window.credit, 0)
+        var credit = window.credit
+        var waiting = 0
         for step in 0..<20_000 {
-            now = now + MonotonicTime.Span(nanoseconds: .random(in: 1...400_000, using: &numbers))
+            now = now + MonotonicTime.Duration(nanoseconds: .random(in: 1...400_000, using: &numbers))
             let sent = Int.random(in: 0...credit, using: &numbers)
             let isWithin = window.receive(sent, at: now)
             waiting += sent
             let taken = step % 3 == 0 ? waiting : Int.random(in: 0...waiting, using: &numbers)
-            let roundTrip = MonotonicTime.Span(nanoseconds: step < 19_000 ? 0 : 300_000)
+            let roundTrip = MonotonicTime.Duration(nanoseconds: step < 19_000 ? 0 : 300_000)
             credit +=
                 window.take(taken, at: now, roundTrip: roundTrip, growthRoom: .max, isAlone: step % 53 < 40)
                 - sent
@@ -218,7 +221,7 @@ struct SessionStreamTests {
     func shrinking(nanoseconds: UInt64, expected: Int) {
         var window = ReceiveWindow()
         let now = MonotonicTime(nanoseconds: 1)
-        func drain(roundTrip: MonotonicTime.Span?) -> Int {
+        func drain(roundTrip: MonotonicTime.Duration?) -> Int {
             for _ in 0..<8 {
                 _ = window.receive(window.credit, at: now)
                 _ = window.take(window.waitingByteCount, at: now, roundTrip: roundTrip, growthRoom: .max)
@@ -227,7 +230,7 @@ struct SessionStreamTests {
         }
         #expect(drain(roundTrip: .milliseconds(5)) == Limits.streamWindowMaximumBytes)
         #expect(drain(roundTrip: nil) == Limits.streamWindowMaximumBytes)
-        #expect(drain(roundTrip: MonotonicTime.Span(nanoseconds: nanoseconds)) == expected)
+        #expect(drain(roundTrip: MonotonicTime.Duration(nanoseconds: nanoseconds)) == expected)
     }
 
     @Test(
@@ -239,7 +242,7 @@ struct SessionStreamTests {
         var number: UInt64
         repeat {
             number = clocks.nextPing(at: now)
-            now = now + MonotonicTime.Span(nanoseconds: nanoseconds)
+            now = now + MonotonicTime.Duration(nanoseconds: nanoseconds)
         } while clocks.answered(number, at: now) && number < 100
         #expect(number == expected)
     }

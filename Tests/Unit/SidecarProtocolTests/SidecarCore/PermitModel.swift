@@ -322,7 +322,8 @@ extension PermitState {
         for end in ends.indices {
             ends[end].link = id
             ends[end].peerEnd = ends[1 - end].ownEnd
-            (ends[end].stated, ends[end].leaseEnd) = (nil, nil)
+            ends[end].stated = nil
+            ends[end].leaseEnd = nil
         }
         for end in ends.indices where ends[end].link == id {
             hand(.linkEstablished(id, script.peer(of: 1 - end, renewals, isInitiator: end == 0)), to: end)
@@ -333,7 +334,8 @@ extension PermitState {
         queues = [[], []]
         for end in ends.indices {
             guard let link = ends[end].link else { continue }
-            (ends[end].link, ends[end].leaseEnd) = (nil, nil)
+            ends[end].link = nil
+            ends[end].leaseEnd = nil
             hand(.linkClosed(link, .sessionLost, detail: ""), to: end)
         }
         queues = [[], []]
@@ -353,7 +355,8 @@ extension PermitState {
         guard let link = ends[end].link else { return }
         switch item {
         case .closed:
-            (ends[end].link, ends[end].leaseEnd) = (nil, nil)
+            ends[end].link = nil
+            ends[end].leaseEnd = nil
             queues[1 - end] = []
             hand(.linkClosed(link, .sessionLost, detail: ""), to: end)
         case .open(let stream, let open):
@@ -375,8 +378,8 @@ extension PermitState {
         hand(.policy(script.policies[number].signed.encoded), to: end)
     }
 
-    private mutating func wait(_ span: MonotonicTime.Span) {
-        let target = monotonic + span
+    private mutating func wait(_ duration: MonotonicTime.Duration) {
+        let target = monotonic + duration
         while script.mutant != .forgetsDeadlines {
             let due = ends.indices.compactMap { index in
                 ends[index].core.nextDeadline.map { (time: $0, end: index) }
@@ -440,7 +443,7 @@ extension PermitState {
             hasher.combine(end.waitsForAccept)
             hasher.combine(core.policyHeads)
             hasher.combine(core.exchange?.isFetching)
-            hasher.combine(now(index).wall.span(until: end.ownEnd))
+            hasher.combine(now(index).wall.duration(until: end.ownEnd))
             for time in [end.leaseEnd, end.freshEnd, end.adoptedAt.monotonic] {
                 hasher.combine(time.map { Int64($0.nanoseconds) - Int64(monotonic.nanoseconds) })
             }

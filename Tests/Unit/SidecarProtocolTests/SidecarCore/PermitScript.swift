@@ -33,7 +33,7 @@ struct PermitScript {
     var mutant = PermitMutant.none
     let start = TrustFixture.now
     /// From the start to the end of the caller's first certificate.
-    var callerLife: MonotonicTime.Span = .seconds(3000)
+    var callerLife: MonotonicTime.Duration = .seconds(3000)
     let fixture: PolicyFixture
 
     init(_ name: String, actions: [PermitAction]) throws {
@@ -130,25 +130,26 @@ struct PermitScript {
     static let traffic: [PermitAction] = [.connect, .lose, .dial, .accept, .toCallee, .toCaller]
 
     static func all() throws -> [PermitScript] {
-        let news: [PermitAction] = [.publishAtCaller, .publishAtCallee, .wait10]
-        var change = try PermitScript("change", actions: traffic + news + [.wait30])
+        let updates: [PermitAction] = [.publishAtCaller, .publishAtCallee, .wait10]
+        var change = try PermitScript("change", actions: traffic + updates + [.wait30])
         try change.add(.deniesAll, epoch: 1)
         try change.add(.allowsAll, epoch: 2)
         change.sequence = [0, 1]
         var revocation = try PermitScript(
-            "revocation", actions: traffic + news + [.callerClockBack, .renewCaller])
+            "revocation", actions: traffic + updates + [.callerClockBack, .renewCaller])
         try revocation.add(.revokesCaller, epoch: 1)
         revocation.sequence = [0]
         var lock = try PermitScript(
-            "lock", actions: traffic + news + [.wait30, .callerClockBack, .callerClockForward])
+            "lock", actions: traffic + updates + [.wait30, .callerClockBack, .callerClockForward])
         try lock.add(.locksUntil(lock.start + .seconds(35)), epoch: 1)
         lock.sequence = [0]
-        var conflict = try PermitScript("conflict", actions: traffic + news + [.publishRivalAtCaller])
+        var conflict = try PermitScript("conflict", actions: traffic + updates + [.publishRivalAtCaller])
         try conflict.add(.allowsAll, epoch: 1)
         try conflict.add(.deniesAll, epoch: 1)
-        (conflict.sequence, conflict.rival) = ([0], 1)
+        conflict.sequence = [0]
+        conflict.rival = 1
         var freshness = try PermitScript(
-            "freshness", actions: traffic + news + [.wait30, .beaconAtCallee, .calleeClockBack])
+            "freshness", actions: traffic + updates + [.wait30, .beaconAtCallee, .calleeClockBack])
         try freshness.add(.asksForBeacons, epoch: 1)
         freshness.sequence = [0]
         freshness.beaconKey = TrustFixture.signing(0x60)

@@ -65,7 +65,7 @@ import Testing
                 == ["policy 4 no rule allows it"])
     }
 
-    @Test("a revoked peer loses its session and gets none anew, and so does one's own revocation")
+    @Test("a revoked peer loses its session and gets no new one, and so does one's own revocation")
     func revoked() throws {
         for end in 0...1 {
             let name = PolicyFixture.subject(PermitScript.names[end]).workload
@@ -109,7 +109,7 @@ import Testing
         var credential = script.credential(of: 1, 1)
         credential.policyHead = policy.head
         _ = hand(.credential(credential))
-        now.monotonic = now.monotonic + Limits.policyArrivalSpan
+        now.monotonic = now.monotonic + Limits.policyArrivalDuration
         _ = hand(.deadline)
         #expect(state.ends[1].core.status.policy?.isBehind == false && state.isMoving)
         let effects = hand(.policyRead(.success(try ReadPolicy(canonical: read)), as: policy.head))
@@ -122,9 +122,8 @@ import Testing
     @Test("one's own revocation ends what left the mesh, also behind ended grants, until it is taken back")
     func revokedEgress() throws {
         let script = try PermitScript("test", actions: [])
-        let (literal, named) = (
-            Endpoint(IPAddress(v4: 0x0808_0808), 443), Endpoint(IPAddress(v4: 0x0909_0909), 80)
-        )
+        let literal = Endpoint(IPAddress(v4: 0x0808_0808), 443)
+        let named = Endpoint(IPAddress(v4: 0x0909_0909), 80)
         var configuration = script.configuration(of: 0)
         configuration.egress = [.init(host: "8.8.8.8", port: 443), .init(host: "example.org", port: 80)]
         func at(_ seconds: UInt64) -> Now {

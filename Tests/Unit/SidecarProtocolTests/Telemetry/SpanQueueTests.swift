@@ -70,7 +70,7 @@ struct SpanQueueTests {
         #expect(queue.isEmpty && queue.sentCount == 2 && queue.droppedCount == 0)
     }
 
-    @Test("what a collector refuses for good is dropped; HTTP says which is which")
+    @Test("what a collector refuses permanently is dropped; HTTP says which is which")
     func refused() {
         var queue = queue(2)
         _ = queue.take(at: start, isLast: true)

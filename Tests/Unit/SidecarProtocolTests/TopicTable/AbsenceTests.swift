@@ -35,8 +35,8 @@ struct AbsenceTests {
         #expect(here == ["a", "b", "lost"])
     }
 
-    @Test("a host whose node has begun anew isn't gone for what the one before it has said last")
-    mutating func anew() throws {
+    @Test("a host whose node has begun again isn't gone for what the one before it has said last")
+    mutating func again() throws {
         let before = try fixture.trust.host("back", 3, nil)
         _ = hear(before)
         _ = fixture.advance(.seconds(10))
@@ -47,7 +47,7 @@ struct AbsenceTests {
         #expect(here == ["a", "b", "back"])
     }
 
-    @Test("a host that hears that it is missed announces itself anew, and not all the time")
+    @Test("a host that hears that it is missed announces itself again, and not all the time")
     mutating func answers() throws {
         let own = try fixture.trust.host("own", 3, HostTopics())
         fixture.handle(.announceHost(own.bytes, own.chain))
@@ -55,7 +55,7 @@ struct AbsenceTests {
         #expect(hear(try fixture.trust.host("a", 4, HostTopics(), misses: [own])).contains(answer))
         let again = hear(try fixture.trust.host("a", 4, sequence: 2, HostTopics(), misses: [own]))
         #expect(!again.contains(answer))
-        _ = fixture.advance(Limits.hostAnswerSpan)
+        _ = fixture.advance(Limits.hostAnswerTimeout)
         let later = hear(try fixture.trust.host("a", 4, sequence: 3, HostTopics(), misses: [own]))
         #expect(later.contains(answer))
     }

@@ -6,12 +6,12 @@ import Testing
 @testable import NodeLogic
 @testable import SidecarProtocol
 
-@Suite("News in a domain of many hosts")
+@Suite("Updates in a domain of many hosts")
 struct GossipUpdateTests {
     private typealias Neighbour = TopicTable.Neighbour
     private let fixture: TrustFixture
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
-    private let sums = NodeMessage.news(.sums([UInt64](repeating: 0, count: Limits.inventoryParts)))
+    private let sums = NodeMessage.overlay(.sums([UInt64](repeating: 0, count: Limits.inventoryParts)))
 
     init() throws { fixture = try TrustFixture() }
 
@@ -31,11 +31,12 @@ struct GossipUpdateTests {
     }
 
     private func feed(
-        _ table: inout TopicTable, _ input: TopicTable.Input, after span: MonotonicTime.Span = .seconds(0)
+        _ table: inout TopicTable, _ input: TopicTable.Input,
+        after duration: MonotonicTime.Duration = .seconds(0)
     ) -> [TopicTable.Effect] {
         var effects: [TopicTable.Effect] = []
         table.handle(
-            input, at: Now(monotonic: now.monotonic + span, wall: now.wall + span), effects: &effects)
+            input, at: Now(monotonic: now.monotonic + duration, wall: now.wall + duration), effects: &effects)
         return effects
     }
 
@@ -56,23 +57,24 @@ struct GossipUpdateTests {
     func large() throws {
         var table = try table(hosts: Limits.hostsAllConnected)
         let all = Limits.hostsAllConnected + 1
-        let (new, old, silent, same) = (
-            Neighbour(number: 2), Neighbour(number: 3), Neighbour(number: 4), Neighbour(number: 5)
-        )
+        let new = Neighbour(number: 2)
+        let old = Neighbour(number: 3)
+        let silent = Neighbour(number: 4)
+        let same = Neighbour(number: 5)
         for (neighbour, host) in [(new, "h1"), (old, "h2"), (silent, "h3"), (same, "h4")] {
             let told = feed(&table, .neighbourCame(neighbour, host: host))
             #expect(announcements(told, to: neighbour) == 1, "its own host")
         }
-        // It has begun anew.
+        // It has begun again.
         #expect(announcements(feed(&table, .neighbourSaid(new, sums)), to: new) == all)
         #expect(announcements(feed(&table, .neighbourSaid(new, sums)), to: new) == 0, "once")
         #expect(announcements(feed(&table, .neighbourSaid(old, .probe(port: 1))), to: old) == all)
         // It was connected a moment ago.
         let held = feed(&table, .neighbourCame(Neighbour(number: 6), host: "h5")).compactMap { effect in
-            if case .tell(_, .news(.sums(let sums))) = effect { sums } else { nil }
+            if case .tell(_, .overlay(.sums(let sums))) = effect { sums } else { nil }
         }
-        #expect(feed(&table, .neighbourSaid(same, .news(.sums(try #require(held.first))))).isEmpty)
-        let late = feed(&table, .deadline, after: Limits.hostSilenceSpan)
+        #expect(feed(&table, .neighbourSaid(same, .overlay(.sums(try #require(held.first))))).isEmpty)
+        let late = feed(&table, .deadline, after: Limits.hostSilenceTimeout)
         #expect(announcements(late, to: silent) == all && announcements(late, to: same) == 0)
     }
 
@@ -90,21 +92,24 @@ struct GossipUpdateTests {
         #expect(pushed.count == Limits.gossipPushesMaximum)
         let id = AnnouncementStore.updateID(of: host.bytes)
         // It only says again what is known, and so the others have time.
-        #expect(feed(&table, .deadline, after: Limits.gossipDigestSpan).isEmpty)
-        let digests = feed(&table, .deadline, after: Limits.gossipRenewalDigestSpan)
-        let named = neighbours.filter { digests.contains(.tell($0, .news(.have([id])))) }
+        #expect(feed(&table, .deadline, after: Limits.gossipDigestDuration).isEmpty)
+        let digests = feed(&table, .deadline, after: Limits.gossipRenewalDigestDuration)
+        let named = neighbours.filter { digests.contains(.tell($0, .overlay(.have([id])))) }
         try #require(Set(named + pushed) == Set(neighbours) && named.count + pushed.count == neighbours.count)
-        let answer = feed(&table, .neighbourSaid(named[0], .news(.want([id]))))
+        let answer = feed(&table, .neighbourSaid(named[0], .overlay(.want([id]))))
         #expect(answer.last == .tell(named[0], .announcement(host.bytes)))
         #expect(
-            feed(&table, .neighbourSaid(named[0], .news(.want([7])))) == [.tell(named[0], .news(.lack([7])))])
+            feed(&table, .neighbourSaid(named[0], .overlay(.want([7])))) == [
+                .tell(named[0], .overlay(.lack([7])))
+            ])
     }
 
     @Test("one that asks for everything all the time, or names what nobody has, is replaced; the others stay")
     func faults() throws {
         for isAsking in [true, false] {
             var table = try table(hosts: Limits.hostsAllConnected)
-            let (bad, good) = (Neighbour(number: 2), Neighbour(number: 3))
+            let bad = Neighbour(number: 2)
+            let good = Neighbour(number: 3)
             for (neighbour, host) in [(bad, "h1"), (good, "h2")] {
                 _ = feed(&table, .neighbourCame(neighbour, host: host))
                 _ = feed(&table, .neighbourSaid(neighbour, sums))
@@ -113,12 +118,12 @@ struct GossipUpdateTests {
             var sent = 0
             for round in 0..<120 {
                 let ids = (0..<200).map { UInt64(round * 200 + $0 + 1) }
-                let span = MonotonicTime.Span.milliseconds(UInt64(round) * 50)
-                let word = NodeMessage.news(isAsking ? .want(ids) : .have(ids))
-                var effects = feed(&table, .neighbourSaid(bad, word), after: span)
-                effects += feed(&table, .deadline, after: span)
-                for case .tell(bad, .news(.want(let ids))) in effects {
-                    effects += feed(&table, .neighbourSaid(bad, .news(.lack(ids))), after: span)
+                let duration = MonotonicTime.Duration.milliseconds(UInt64(round) * 50)
+                let word = NodeMessage.overlay(isAsking ? .want(ids) : .have(ids))
+                var effects = feed(&table, .neighbourSaid(bad, word), after: duration)
+                effects += feed(&table, .deadline, after: duration)
+                for case .tell(bad, .overlay(.want(let ids))) in effects {
+                    effects += feed(&table, .neighbourSaid(bad, .overlay(.lack(ids))), after: duration)
                 }
                 for effect in effects {
                     switch effect {

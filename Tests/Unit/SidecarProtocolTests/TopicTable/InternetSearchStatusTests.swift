@@ -15,10 +15,8 @@ struct InternetSearchStatusTests {
     func places() throws {
         let day: Int64 = 86_400
         func meets(_ one: Int64, _ other: Int64) throws -> Bool {
-            let (mine, theirs) = (
-                try key(1).meetingPlaces(at: WallTime(seconds: one)),
-                try key(1).meetingPlaces(at: WallTime(seconds: other))
-            )
+            let mine = try key(1).meetingPlaces(at: WallTime(seconds: one))
+            let theirs = try key(1).meetingPlaces(at: WallTime(seconds: other))
             return [mine.today, mine.other].contains(theirs.today)
         }
         #expect(try meets(20_000 * day + 10, 20_000 * day + day - 10))
@@ -38,8 +36,12 @@ struct InternetSearchStatusTests {
         )
         #expect(try NodeMessage(canonical: NodeMessage.status(status).encoded()) == .status(status))
         var search = InternetSearchStatus()
-        (search.problem, search.searches, search.answered) = ("no way out", 1, 2)
-        (search.kept, search.found, search.met) = (3, 4, 5)
+        search.problem = "no way out"
+        search.searches = 1
+        search.answered = 2
+        search.kept = 3
+        search.found = 4
+        search.met = 5
         status.internet = search
         #expect(try NodeMessage(canonical: NodeMessage.status(status).encoded()) == .status(status))
     }

@@ -12,7 +12,7 @@ struct KnownHostsTests {
     private let there = TopicTable.Neighbour(number: 2)
     private let client = TopicTable.Client(number: 1)
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
-    private let place = Endpoint(IPAddress(v4: 0x0A4F_0001), 7400)
+    private let endpoint = Endpoint(IPAddress(v4: 0x0A4F_0001), 7400)
 
     init() throws { fixture = try TrustFixture() }
 
@@ -33,7 +33,7 @@ struct KnownHostsTests {
     {
         var announcement = Announcement(
             topic: TopicID(name: TopicName.hosts, key: fixture.discoveryKey), certificate: chain.leaf,
-            incarnation: 1, sequence: 1, timeToLive: .seconds(90), endpoints: [place], versions: 1...1)
+            incarnation: 1, sequence: 1, timeToLive: .seconds(90), endpoints: [endpoint], versions: 1...1)
         announcement.extensions[KnownHost.versionKey] = Array(version.utf8)
         return try announcement.signed(by: TrustFixture.signing(seed))
     }
@@ -60,14 +60,14 @@ struct KnownHostsTests {
         let effects = feed(&table, .neighbourSaid(here, .announcement(bytes)))
         #expect(effects.contains(.tell(there, .announcement(bytes))))
         let host = try #require(table.hosts(at: now).first)
-        #expect(host.name == "host-a" && host.endpoints == [place] && host.version == "0.1.0")
+        #expect(host.name == "host-a" && host.endpoints == [endpoint] && host.version == "0.1.0")
         #expect(host.isHere && !host.isOwn && table.status.announcements == 0)
         let saved = effects.compactMap { if case .persistHosts(let bytes) = $0 { bytes } else { nil } }
         // The next node knows it, and not that it is here.
         var next = self.table()
         _ = feed(&next, .savedHosts(try #require(saved.first)))
         #expect(next.hosts(at: now).map(\.isHere) == [false])
-        #expect(next.hosts(at: now).first?.endpoints == [place])
+        #expect(next.hosts(at: now).first?.endpoints == [endpoint])
     }
 
     @Test("this host's own announcement goes to all, and it is marked as its own")
@@ -90,7 +90,8 @@ struct KnownHostsTests {
             _ = feed(&table, .neighbourSaid(here, certificates))
             return feed(&table, .neighbourSaid(here, .announcement(bytes)))
         }
-        let (former, current) = (try chain(1, age: 60), try chain(2, age: 30))
+        let former = try chain(1, age: 60)
+        let current = try chain(2, age: 30)
         let upgraded = try announcement(current, version: "0.2.0", seed: 2)
         _ = isOwn ? feed(&table, .announceHost(upgraded, current)) : relay(upgraded, current)
         _ = relay(try announcement(former), former)
@@ -120,7 +121,7 @@ struct KnownHostsTests {
             feed(&table, .neighbourSaid(here, .renewal(request: [1]))) == [.renewIssuer(here, request: [1])])
         #expect(feed(&table, .neighbourSaid(here, .renewed(certificate: [2]))) == [.takeIssuer([2])])
         // Nobody else's business.
-        #expect(feed(&table, .neighbourSaid(here, .reachable([place]))) == [])
+        #expect(feed(&table, .neighbourSaid(here, .reachable([endpoint]))) == [])
         #expect(feed(&table, .neighbourSaid(here, .hosts([]))) == [])
     }
 
@@ -130,8 +131,8 @@ struct KnownHostsTests {
         let keyID = [UInt8](repeating: 4, count: 16)
         for number in 0...Limits.registeredHostsMaximum {
             let time = now.wall + .seconds(UInt64(number))
-            let isNews = known.saw(KnownHost(name: "h\(number)", issuerKeyID: keyID, at: time))
-            #expect(isNews)
+            let isUpdate = known.saw(KnownHost(name: "h\(number)", issuerKeyID: keyID, at: time))
+            #expect(isUpdate)
         }
         #expect(known.hosts.count == Limits.registeredHostsMaximum)
         #expect(known.hosts["h0"] == nil && known.hosts["h1"] != nil)

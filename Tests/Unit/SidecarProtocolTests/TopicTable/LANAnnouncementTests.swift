@@ -5,7 +5,7 @@ import Testing
 @testable import NodeLogic
 @testable import SidecarProtocol
 
-@Suite("Greetings on a local network")
+@Suite("LAN discovery")
 struct LANAnnouncementTests {
     private let fixture: TrustFixture
     private let salt = [UInt8](repeating: 7, count: LANAnnouncement.saltBytes)
@@ -13,7 +13,7 @@ struct LANAnnouncementTests {
 
     init() throws { fixture = try TrustFixture() }
 
-    private func greeting() throws -> LANAnnouncement {
+    private func lanAnnouncement() throws -> LANAnnouncement {
         var contents = CertificateContents(
             kind: .host, trustDomain: fixture.bundle.trustDomain, subject: .host("host-a"),
             signingKey: TrustFixture.signing(1).publicKey, notBefore: now.wall - .seconds(60),
@@ -33,10 +33,10 @@ struct LANAnnouncementTests {
 
     @Test("hosts of the domain read it, and to others it is noise")
     func sealed() throws {
-        let greeting = try greeting()
-        let datagram = greeting.sealed(under: fixture.discoveryKey, salt: salt)
+        let lanAnnouncement = try lanAnnouncement()
+        let datagram = lanAnnouncement.sealed(under: fixture.discoveryKey, salt: salt)
         #expect(datagram.count <= 1400, "one packet")
-        #expect(LANAnnouncement(opening: datagram, under: fixture.discoveryKey) == greeting)
+        #expect(LANAnnouncement(opening: datagram, under: fixture.discoveryKey) == lanAnnouncement)
         let other = try #require(DiscoveryKey([UInt8](repeating: 1, count: 32)))
         #expect(LANAnnouncement(opening: datagram, under: other) == nil)
         for index in [0, 15, 16, datagram.count - 1] {
@@ -44,11 +44,13 @@ struct LANAnnouncementTests {
             changed[index] ^= 1
             #expect(LANAnnouncement(opening: changed, under: fixture.discoveryKey) == nil)
         }
-        let long = datagram + [UInt8](repeating: 0, count: Limits.greetingBytesMaximum)
+        let long = datagram + [UInt8](repeating: 0, count: Limits.lanAnnouncementBytesMaximum)
         #expect(LANAnnouncement(opening: long, under: fixture.discoveryKey) == nil)
     }
 
-    @Test("the host that greets is known from then on, by its signature, and forged words change nothing")
+    @Test(
+        "the host that announces itself is known from then on, by its signature, and forged words change nothing"
+    )
     func believed() throws {
         var table = TopicTable(ownUserID: 1000)
         func feed(_ input: TopicTable.Input) -> [TopicTable.Effect] {
@@ -57,14 +59,14 @@ struct LANAnnouncementTests {
             return effects
         }
         _ = feed(.trust(fixture.bundle, fixture.discoveryKey))
-        let greeting = try greeting()
-        var stranger = greeting
-        stranger.issuer = try TrustFixture(seed: 9).issuer.encoded
-        #expect(feed(.greeted(stranger)) == [] && table.hosts(at: now).isEmpty)
-        var forged = greeting
+        let lanAnnouncement = try lanAnnouncement()
+        var outsider = lanAnnouncement
+        outsider.issuer = try TrustFixture(seed: 9).issuer.encoded
+        #expect(feed(.discovered(outsider)) == [] && table.hosts(at: now).isEmpty)
+        var forged = lanAnnouncement
         forged.announcement[forged.announcement.count - 1] ^= 1
-        #expect(feed(.greeted(forged)) == [] && table.hosts(at: now).isEmpty)
-        #expect(feed(.greeted(greeting)).count == 1)
+        #expect(feed(.discovered(forged)) == [] && table.hosts(at: now).isEmpty)
+        #expect(feed(.discovered(lanAnnouncement)).count == 1)
         #expect(table.hosts(at: now).map(\.endpoints) == [[Endpoint(IPAddress(v4: 0x0A4F_0002), 7400)]])
     }
 }

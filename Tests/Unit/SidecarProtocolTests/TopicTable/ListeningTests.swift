@@ -35,11 +35,12 @@ struct ListeningTests {
     }
 
     private func feed(
-        _ table: inout TopicTable, _ input: TopicTable.Input, after span: MonotonicTime.Span = .seconds(0)
+        _ table: inout TopicTable, _ input: TopicTable.Input,
+        after duration: MonotonicTime.Duration = .seconds(0)
     ) -> [TopicTable.Effect] {
         var effects: [TopicTable.Effect] = []
         table.handle(
-            input, at: Now(monotonic: now.monotonic + span, wall: now.wall + span), effects: &effects)
+            input, at: Now(monotonic: now.monotonic + duration, wall: now.wall + duration), effects: &effects)
         return effects
     }
 
@@ -69,7 +70,7 @@ struct ListeningTests {
                         announcements: [announcement], leaf: leaf.encoded, issuer: fixture.issuer.encoded,
                         tombstone: Tombstone(certificate: leaf, incarnation: 1, sequence: 1)
                             .signed(by: TrustFixture.signing(seed)),
-                        instanceFolder: "/run/instance", launcherProcessID: 1))))
+                        instanceDirectory: "/run/instance", launcherProcessID: 1))))
         return (announcement, effects)
     }
 
@@ -106,7 +107,7 @@ struct ListeningTests {
         _ = feed(&table, .neighbourLeft(one))
         let back = feed(&table, .neighbourCame(two, host: "one"))
         #expect(back.told(web) == [two] && back.told(db) == [])
-        // Its node has begun anew, and forgotten what it was told.
+        // Its node has begun again, and forgotten what it was told.
         #expect(says(&table, two, try host("one", 5, ["web"])).told(web) == [two])
     }
 
@@ -161,7 +162,8 @@ struct ListeningTests {
         func topics(_ count: Int) -> [TopicID] {
             (0..<count).map { _ in TopicID((0..<16).map { _ in UInt8.random(in: 0...255, using: &random) })! }
         }
-        let (known, others) = (topics(100), topics(10_000))
+        let known = topics(100)
+        let others = topics(10_000)
         let filter = try #require(HostTopics(HostTopics(known).bytes))
         #expect(known.allSatisfy(filter.contains))
         #expect(others.count(where: filter.contains) < 300)

@@ -61,16 +61,16 @@ struct NeighbourTests {
                     NodeRegistration(
                         announcements: [try announcement()], leaf: try fixture.leaf().encoded,
                         issuer: fixture.issuer.encoded, tombstone: tombstone,
-                        instanceFolder: "/run/mesh/instances/01", launcherProcessID: 1))))
+                        instanceDirectory: "/run/mesh/instances/01", launcherProcessID: 1))))
     }
 
     @Test("a neighbour is told what this host announces: at once, and each change")
     func tells() throws {
         var table = table([here])
-        let news: [NodeMessage] = [chain, .announcement(try announcement())]
+        let updates: [NodeMessage] = [chain, .announcement(try announcement())]
         let told = try register(&table).filter(\.isTold)
-        #expect(told == news.map { .tell(here, $0) })
-        #expect(feed(&table, .neighbourCame(there)) == news.map { .tell(there, $0) })
+        #expect(told == updates.map { .tell(here, $0) })
+        #expect(feed(&table, .neighbourCame(there)) == updates.map { .tell(there, $0) })
         let end = feed(&table, .processEnded(client)).filter(\.isTold)
         let tombstone = NodeMessage.tombstone(self.tombstone)
         #expect(Set(end) == [.tell(here, tombstone), .tell(there, tombstone)])
@@ -100,8 +100,8 @@ struct NeighbourTests {
     }
 
     private func later(_ seconds: UInt64) -> Now {
-        let span = MonotonicTime.Span.seconds(seconds)
-        return Now(monotonic: now.monotonic + span, wall: now.wall + span)
+        let duration = MonotonicTime.Duration.seconds(seconds)
+        return Now(monotonic: now.monotonic + duration, wall: now.wall + duration)
     }
 
     @Test("who comes late is told what was heard of others too, with the age that it has reached")
@@ -120,7 +120,8 @@ struct NeighbourTests {
 
     @Test("along a chain of hosts an announcement ends everywhere when its time to live does")
     func chainOfHosts() throws {
-        var (second, third) = (table([here]), table([here]))
+        var second = table([here])
+        var third = table([here])
         _ = feed(&second, .neighbourSaid(here, chain))
         _ = feed(&second, .neighbourSaid(here, .announcement(try announcement())))
         for case .tell(_, let message) in feed(&second, .neighbourCame(there), at: later(60)) {
@@ -141,8 +142,10 @@ struct NeighbourTests {
 
     @Test(
         "an age as long as the time to live, or longer, is no announcement",
-        arguments: [MonotonicTime.Span.seconds(89), .seconds(90), MonotonicTime.Span(nanoseconds: .max)])
-    func tooOld(age: MonotonicTime.Span) throws {
+        arguments: [
+            MonotonicTime.Duration.seconds(89), .seconds(90), MonotonicTime.Duration(nanoseconds: .max),
+        ])
+    func tooOld(age: MonotonicTime.Duration) throws {
         var table = table([here, there])
         _ = feed(&table, .neighbourSaid(here, chain))
         let old = NodeMessage.announcement(try announcement(), age: age)
@@ -197,7 +200,7 @@ struct NeighbourTests {
     }
 
     @Test("who has left, or never proved to be a node, isn't listened to")
-    func strangers() throws {
+    func outsiders() throws {
         var table = table([here])
         _ = feed(&table, .neighbourLeft(here))
         for neighbour in [here, there] {

@@ -15,11 +15,13 @@ struct NeighbourhoodTests {
         MonotonicTime(nanoseconds: milliseconds * 1_000_000)
     }
 
-    private func place(_ number: UInt32) -> Endpoint { Endpoint(IPAddress(v4: 0x0A4F_0000 + number), 7400) }
+    private func endpoint(_ number: UInt32) -> Endpoint {
+        Endpoint(IPAddress(v4: 0x0A4F_0000 + number), 7400)
+    }
 
-    private func host(_ name: String, at places: [Endpoint]) -> KnownHost {
+    private func host(_ name: String, at endpoints: [Endpoint]) -> KnownHost {
         KnownHost(
-            name: name, issuerKeyID: [UInt8](repeating: 4, count: 16), endpoints: places,
+            name: name, issuerKeyID: [UInt8](repeating: 4, count: 16), endpoints: endpoints,
             at: WallTime(seconds: 1))
     }
 
@@ -97,43 +99,45 @@ struct NeighbourhoodTests {
     func places() {
         var hood = hood("hosts")
         // Of two hosts that look for each other the one whose name comes first begins.
-        var own = host("0", at: [place(9)])
+        var own = host("0", at: [endpoint(9)])
         own.isOwn = true
         let loopback = Endpoint(IPAddress(v4: 0x7F00_0001), 7400)
-        _ = hood.stand(at: [place(9).address], called: [place(9)], at: time(0))
-        _ = hood.know([host("a", at: [place(1), place(2), place(9), loopback]), own], at: time(0))
-        #expect(hood.passTime(to: time(0)) == [.dial("\(place(1))")])
-        #expect(hood.passTime(to: time(300)) == [.dial("\(place(2))")])
-        #expect(hood.met(one, "a", at: "\(place(2))", from: nil, at: time(301)) == [.drop("\(place(1))")])
+        _ = hood.stand(at: [endpoint(9).address], called: [endpoint(9)], at: time(0))
+        _ = hood.know([host("a", at: [endpoint(1), endpoint(2), endpoint(9), loopback]), own], at: time(0))
+        #expect(hood.passTime(to: time(0)) == [.dial("\(endpoint(1))")])
+        #expect(hood.passTime(to: time(300)) == [.dial("\(endpoint(2))")])
+        #expect(
+            hood.met(one, "a", at: "\(endpoint(2))", from: nil, at: time(301)) == [.drop("\(endpoint(1))")])
         #expect(hood.nextDeadline == nil)
-        _ = part(&hood, nil, "\(place(1))", at: time(302))
+        _ = part(&hood, nil, "\(endpoint(1))", at: time(302))
         // It has connected to this host, too, and then the first connection ends.
         #expect(hood.met(two, "a", at: nil, from: nil, at: time(303)) == [])
-        _ = part(&hood, one, "\(place(2))", at: time(400))
+        _ = part(&hood, one, "\(endpoint(2))", at: time(400))
         #expect(hood.nextDeadline == nil, "it is connected")
         _ = hood.parted(two, from: nil, because: "gone", at: time(500))
-        #expect(hood.passTime(to: time(500)) == [.dial("\(place(1))")])
+        #expect(hood.passTime(to: time(500)) == [.dial("\(endpoint(1))")])
     }
 
     @Test(
-        "connections by an address that is gone are closed, and those nearby are greeted while a host is missing"
+        "connections by an address that is gone are closed, and announcements go to those nearby while a host is missing"
     )
     func moved() {
         var hood = hood("hosts", "lan")
-        let (here, there) = (place(9).address, place(8).address)
-        _ = hood.stand(at: [here], called: [place(9)], at: time(0))
+        let here = endpoint(9).address
+        let there = endpoint(8).address
+        _ = hood.stand(at: [here], called: [endpoint(9)], at: time(0))
         _ = hood.know([host("a", at: [])], at: time(0))
-        #expect(hood.passTime(to: time(2_000)) == [.greet])
-        #expect(hood.passTime(to: time(5_999)) == [] && hood.passTime(to: time(6_000)) == [.greet])
+        #expect(hood.passTime(to: time(2_000)) == [.announceOnLAN])
+        #expect(hood.passTime(to: time(5_999)) == [] && hood.passTime(to: time(6_000)) == [.announceOnLAN])
         #expect(hood.met(one, "a", at: nil, from: here, at: time(7_000)) == [])
         #expect(hood.nextDeadline == nil)
         let loopback = IPAddress(v4: 0x7F00_0001)
         _ = hood.met(two, "b", at: nil, from: loopback, at: time(7_000))
         #expect(
-            hood.stand(at: [there], called: [place(8)], at: time(8_000)) == [
+            hood.stand(at: [there], called: [endpoint(8)], at: time(8_000)) == [
                 .part(one, because: "this host no longer has the address \(here)")
             ])
         _ = hood.parted(one, from: nil, because: "closed", at: time(8_000))
-        #expect(hood.passTime(to: time(10_000)) == [.greet])
+        #expect(hood.passTime(to: time(10_000)) == [.announceOnLAN])
     }
 }

@@ -11,7 +11,7 @@ import Workloads
     static func registration(_ count: Int = 2) -> NodeRegistration {
         NodeRegistration(
             announcements: [[UInt8]](repeating: [1, 2, 3], count: count), leaf: [4], issuer: [5],
-            tombstone: [6], instanceFolder: "/run/mesh/instances/00", launcherProcessID: 4242)
+            tombstone: [6], instanceDirectory: "/run/mesh/instances/00", launcherProcessID: 4242)
     }
 
     static let clientMessages: [ClientMessage] = [
@@ -19,7 +19,7 @@ import Workloads
         .certificateRequest(hash: [UInt8](repeating: 7, count: 32)), .withdraw(tombstone: [8]), .stop,
         .status, .reload, .policy(.head(PolicyFixture.head)),
         .policy(.request(PolicyFixture.head, offset: 7)),
-        .invite(InvitationCodeTests.secret, for: .seconds(60)), .hosts, .call(route), .zone(Zone("eu-1")),
+        .invite(JoinTokenTests.secret, for: .seconds(60)), .hosts, .call(route), .zone(Zone("eu-1")),
         .zone(nil), .unknown(kind: 99),
     ]
 
@@ -27,7 +27,7 @@ import Workloads
     static let route = CallRoute(
         number: number, callee: TrustFixture.instance(5), issuerKeyID: [UInt8](repeating: 6, count: 16),
         sealed: [7])
-    static let place = Endpoint(IPAddress(v4: 1), 7400)
+    static let endpoint = Endpoint(IPAddress(v4: 1), 7400)
 
     static let nodeMessages: [NodeMessage] = [
         .announcement([1, 2]), .certificate(leaf: [3], issuer: [4]), .tombstone([5]),
@@ -43,17 +43,18 @@ import Workloads
         .reachable([Endpoint(IPAddress(v4: 1), 7400), Endpoint(IPAddress(high: 1, low: 2), 1)]),
         .probe(port: 7400), .probed(port: 1, isReached: true), .renewal(request: [1]),
         .renewed(certificate: [2]), .reach(.request(route)),
-        .reach(.requested(sealed: [1], issuerKeyID: route.issuerKeyID, places: [place])),
+        .reach(.requested(sealed: [1], issuerKeyID: route.issuerKeyID, endpoints: [endpoint])),
         .reach(
             .relayMe(
                 [
                     RelayedCallee(
                         topic: topic, tagKey: [UInt8](repeating: 8, count: 32), instance: route.callee)
                 ], isAll: true)),
-        .reach(.relays(true)), .reach(.waits(number, for: route.callee)), .reach(.fetch(number, at: [place])),
-        .news(.have([1, .max])), .news(.want([])), .news(.lack([2])), .news(.slower),
-        .news(.sums([UInt64](repeating: 3, count: Limits.inventoryParts))),
-        .news(.holds([4], parts: 5)), .unknown(kind: 99),
+        .reach(.relays(true)), .reach(.waits(number, for: route.callee)),
+        .reach(.fetch(number, at: [endpoint])),
+        .overlay(.have([1, .max])), .overlay(.want([])), .overlay(.lack([2])), .overlay(.slower),
+        .overlay(.sums([UInt64](repeating: 3, count: Limits.inventoryParts))),
+        .overlay(.holds([4], parts: 5)), .unknown(kind: 99),
     ]
 
     @Test("every message is read back", arguments: clientMessages)
@@ -71,13 +72,15 @@ import Workloads
         var status = NodeStatus(
             processID: 1, registrations: 0, subscriptions: 0, announcements: 0, tombstones: 0,
             certificates: 0)
-        (status.relays, status.relayed, status.seenAt) = ([Self.place], 3, Self.place)
+        status.relays = [Self.endpoint]
+        status.relayed = 3
+        status.seenAt = Self.endpoint
         for message: NodeMessage in [
-            .status(status), .reachable([], relays: [Self.place]),
-            .reachable([Self.place], zone: Zone("eu-1")), .reach(.detours([Self.place], isOpen: true)),
+            .status(status), .reachable([], relays: [Self.endpoint]),
+            .reachable([Self.endpoint], zone: Zone("eu-1")), .reach(.detours([Self.endpoint], isOpen: true)),
             .reach(.detours([], isOpen: false)),
-            .reachable([], relays: [Self.place], zone: Zone("eu-1")),
-            .probed(port: 1, isReached: false, seenAt: Self.place),
+            .reachable([], relays: [Self.endpoint], zone: Zone("eu-1")),
+            .probed(port: 1, isReached: false, seenAt: Self.endpoint),
         ] { #expect(try NodeMessage(canonical: message.encoded()) == message) }
     }
 
@@ -112,8 +115,8 @@ import Workloads
         let unknown = CBOR.array([.unsigned(200), .map([]), .null]).encoded()
         #expect(try ClientMessage(canonical: unknown) == .unknown(kind: 200))
         #expect(try NodeMessage(canonical: unknown) == .unknown(kind: 200))
-        let news = CBOR.array([.unsigned(48), .unsigned(6), .bytes([1, 2, 3]), .null]).encoded()
-        #expect(try NodeMessage(canonical: news) == .news(.later(kind: 6)))
+        let updates = CBOR.array([.unsigned(48), .unsigned(6), .bytes([1, 2, 3]), .null]).encoded()
+        #expect(try NodeMessage(canonical: updates) == .overlay(.later(kind: 6)))
     }
 
     @Test("a message with a field short, or of another type, is refused")
@@ -169,8 +172,8 @@ import Workloads
         #expect(!registers { $0.leaf = bytes(Limits.certificateBytesMaximum + 1) })
         #expect(!registers { $0.issuer = bytes(Limits.certificateBytesMaximum + 1) })
         let path = String(repeating: "p", count: Limits.pathBytesMaximum)
-        #expect(registers { $0.instanceFolder = path })
-        #expect(!registers { $0.instanceFolder = path + "p" })
+        #expect(registers { $0.instanceDirectory = path })
+        #expect(!registers { $0.instanceDirectory = path + "p" })
         #expect(reads(.withdraw(tombstone: bytes(Limits.tombstoneBytesMaximum))))
         #expect(!reads(.withdraw(tombstone: bytes(Limits.tombstoneBytesMaximum + 1))))
         #expect(!reads(.certificateRequest(hash: bytes(31))))
@@ -180,7 +183,7 @@ import Workloads
             repeating: bytes(Limits.announcementBytesMaximum), count: most)
         longest.leaf = bytes(Limits.certificateBytesMaximum)
         longest.issuer = longest.leaf
-        longest.instanceFolder = path
+        longest.instanceDirectory = path
         let encoded = ClientMessage.register(longest).encoded()
         #expect(encoded.count <= Limits.nodeFrameBytesMaximum)
         #expect(throws: CBORError.self) {
@@ -211,7 +214,7 @@ import Workloads
         #expect(id == TopicID(name: "svc/default/payments", key: key))
         #expect(id != TopicID(service: workload, discoveryKey: other))
         #expect(id.bytes.count == 16)
-        // On the wire for good: another value here breaks every domain that exists.
+        // On the wire permanently: another value here breaks every domain that exists.
         #expect(id.description == "4162e4bacc189eedd25a03ce9c3ef5e1")
         #expect(DiscoveryKey([1]) == nil && TopicID([1]) == nil)
     }

@@ -9,7 +9,7 @@ struct TopicTableFixture {
     var table: TopicTable
     var now = Now(monotonic: MonotonicTime(nanoseconds: 5_000_000_000), wall: TrustFixture.now)
 
-    static let timeToLive = MonotonicTime.Span.seconds(90)
+    static let timeToLive = MonotonicTime.Duration.seconds(90)
 
     init(capacity: NodeCapacity = NodeCapacity(), hasTrust: Bool = true) throws {
         trust = try TrustFixture()
@@ -24,9 +24,9 @@ struct TopicTableFixture {
         return effects
     }
 
-    mutating func advance(_ span: MonotonicTime.Span) -> [TopicTable.Effect] {
-        now.monotonic = now.monotonic + span
-        now.wall = now.wall + span
+    mutating func advance(_ duration: MonotonicTime.Duration) -> [TopicTable.Effect] {
+        now.monotonic = now.monotonic + duration
+        now.wall = now.wall + duration
         return handle(.deadline)
     }
 
@@ -51,7 +51,7 @@ struct TopicTableFixture {
     ///   - topics: the names that it announces; its leaf grants the name's own.
     func registration(
         _ name: String = "web", seed: UInt8 = 1, incarnation: UInt64 = 1, sequence: UInt64 = 1,
-        topics: [String]? = nil, folder: String = "/run/instance"
+        topics: [String]? = nil, directory: String = "/run/instance"
     ) throws -> NodeRegistration {
         let leaf = try trust.leaf(name, seed: seed)
         let keys = TrustFixture.signing(seed)
@@ -62,7 +62,7 @@ struct TopicTableFixture {
             announcements: announcements, leaf: leaf.encoded, issuer: trust.issuer.encoded,
             tombstone: Tombstone(certificate: leaf, incarnation: incarnation, sequence: sequence)
                 .signed(by: keys),
-            instanceFolder: folder, launcherProcessID: 77)
+            instanceDirectory: directory, launcherProcessID: 77)
     }
 
     func announcement(

@@ -19,7 +19,8 @@ struct TopicTableMemoryTests {
         second.handle(.saved(saved))
         #expect(second.table.status.tombstones == 1)
         let client = second.connect(1)
-        let (again, older) = (second.connect(2), second.connect(3))
+        let again = second.connect(2)
+        let older = second.connect(3)
         #expect(
             second.send(.subscribe(try second.topic("web")), from: client).messages(to: client)
                 == [.tombstone(registration.tombstone)])
@@ -50,7 +51,7 @@ struct TopicTableMemoryTests {
         fixture.handle(.processEnded(web))
         _ = fixture.advance(.milliseconds(Limits.announcementLife.milliseconds - 1))
         #expect(fixture.table.status.tombstones == 1)
-        _ = fixture.advance(Limits.nodeForgettingSpan)
+        _ = fixture.advance(Limits.nodeForgettingDuration)
         #expect(fixture.table.status.tombstones == 0)
         #expect(fixture.table.status.certificates == 1)
         _ = fixture.advance(Limits.leafLifetime + Limits.peerClockSkew)
@@ -121,7 +122,7 @@ struct TopicTableMemoryTests {
                     announcements: serves ? [try announcement.signed(by: keys)] : [], leaf: leaf.encoded,
                     issuer: fixture.trust.issuer.encoded,
                     tombstone: Tombstone(certificate: leaf, incarnation: 1, sequence: 1).signed(by: keys),
-                    instanceFolder: "/run/job", launcherProcessID: 1)), from: client)
+                    instanceDirectory: "/run/job", launcherProcessID: 1)), from: client)
         fixture.handle(.disconnected(client))
         return (effects.refusals, fixture.handle(.processEnded(client)).persistedBytes.count)
     }
@@ -141,7 +142,8 @@ struct TopicTableMemoryTests {
     @Test("services that have ended give way to those that start, and each end costs the disk the same")
     func pastGivesWay() throws {
         var capacity = NodeCapacity()
-        (capacity.instances, capacity.certificates) = (50, 50)
+        capacity.instances = 50
+        capacity.certificates = 50
         var fixture = try TopicTableFixture(capacity: capacity)
         var written: Set<Int> = []
         for number in 0..<500 {
@@ -162,7 +164,7 @@ struct TopicTableMemoryTests {
         let web = fixture.connect(1)
         let instance = TrustFixture.instance(1)
         let came = fixture.send(.register(try fixture.registration()), from: web)
-        #expect(came.contains(.instanceCame(instance, folder: "/run/instance", launcher: 77)))
+        #expect(came.contains(.instanceCame(instance, directory: "/run/instance", launcher: 77)))
         fixture.handle(.disconnected(web))
         fixture.handle(.processEnded(web))
         #expect(!fixture.table.isIdle)
@@ -174,7 +176,7 @@ struct TopicTableMemoryTests {
         #expect(fixture.advance(.milliseconds(Limits.instanceReturnDelay.milliseconds - 1)) == [])
         #expect(
             fixture.advance(.milliseconds(1))
-                == [.instanceLeft(instance, folder: "/run/instance")])
+                == [.instanceLeft(instance, directory: "/run/instance")])
         #expect(fixture.table.isIdle)
     }
 

@@ -60,7 +60,9 @@ import Testing
     @Test("a policy that a client brings is kept, told to those who registered, and carried to other hosts")
     mutating func spreads() throws {
         let policy = try policies.large(rules: 600)
-        let (operatorClient, sidecar, silent) = (here.connect(1), here.connect(2), here.connect(3))
+        let operatorClient = here.connect(1)
+        let sidecar = here.connect(2)
+        let silent = here.connect(3)
         here.send(.register(try here.registration()), from: sidecar)
         here.handle(.neighbourCame(neighbour))
         there.handle(.neighbourCame(neighbour))
@@ -145,7 +147,8 @@ import Testing
         document.freshnessKeys = [TrustFixture.signing(0x60).publicKey]
         here.handle(.savedPolicy(try policies.sign(document).encoded))
         here.handle(.neighbourCame(neighbour))
-        let (source, sidecar) = (here.connect(1), here.connect(2))
+        let source = here.connect(1)
+        let sidecar = here.connect(2)
         here.send(.register(try here.registration()), from: sidecar)
         let beacon = FreshnessBeacon.signed(
             of: policies.trust.bundle.id, at: here.now.wall, by: TrustFixture.signing(0x60))
@@ -158,13 +161,14 @@ import Testing
     @Test("a client that leaves in the middle of a policy is forgotten, and another is asked")
     mutating func leaves() throws {
         let policy = try policies.large()
-        let (first, second) = (here.connect(1), here.connect(2))
+        let first = here.connect(1)
+        let second = here.connect(2)
         here.send(.policy(.head(policy.head)), from: first)
         #expect(here.send(.policy(.head(policy.head)), from: second).isEmpty)
         let effects = here.handle(.disconnected(first))
         #expect(Self.sent(effects, to: second) == [.policy(.request(policy.head, offset: 0))])
         #expect(
-            Self.sent(here.advance(Limits.policyRequestSpan), to: second).isEmpty
+            Self.sent(here.advance(Limits.policyRequestDuration), to: second).isEmpty
                 && here.table.nextDeadline == nil)
     }
 }

@@ -17,7 +17,8 @@ struct TopicTableRefusalTests {
     @Test("an announcement that is changed, of another's topic, or of another domain is refused, all of it")
     func refusesForgeries() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         fixture.send(.subscribe(try fixture.topic("db")), from: client)
         var changed = try fixture.registration()

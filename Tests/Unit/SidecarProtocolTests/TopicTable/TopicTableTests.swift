@@ -9,7 +9,9 @@ struct TopicTableTests {
     @Test("a subscriber gets the chain and the original bytes of what is there, and of what comes")
     func subscribes() throws {
         var fixture = try TopicTableFixture()
-        let (web, early, late) = (fixture.connect(1), fixture.connect(2), fixture.connect(3))
+        let web = fixture.connect(1)
+        let early = fixture.connect(2)
+        let late = fixture.connect(3)
         #expect(fixture.send(.subscribe(try fixture.topic("web")), from: early) == [])
         let registration = try fixture.registration()
         let expected: [NodeMessage] = [
@@ -26,7 +28,8 @@ struct TopicTableTests {
     @Test("a chain is sent once to each client, and again when it asks")
     func sendsChainsOnce() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         fixture.send(.register(try fixture.registration()), from: web)
         let renewal = try fixture.registration(sequence: 2)
@@ -44,7 +47,8 @@ struct TopicTableTests {
     @Test("after unsubscribing, or on another topic, nothing comes")
     func unsubscribes() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         fixture.send(.subscribe(try fixture.topic("db")), from: client)
         fixture.send(.unsubscribe(try fixture.topic("web")), from: client)
@@ -55,7 +59,8 @@ struct TopicTableTests {
     @Test("the end of the process publishes the tombstone; the end of the connection alone doesn't")
     func buries() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         let registration = try fixture.registration()
         fixture.send(.register(registration), from: web)
@@ -71,7 +76,8 @@ struct TopicTableTests {
     @Test("the tombstone is on the disk before anyone hears of it")
     func persistsFirst() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         fixture.send(.register(try fixture.registration()), from: web)
         let effects = fixture.handle(.processEnded(web))
@@ -96,7 +102,9 @@ struct TopicTableTests {
     @Test("the next incarnation buries the one before it, and only that")
     func replaces() throws {
         var fixture = try TopicTableFixture()
-        let (first, second, client) = (fixture.connect(1), fixture.connect(2), fixture.connect(3))
+        let first = fixture.connect(1)
+        let second = fixture.connect(2)
+        let client = fixture.connect(3)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         let old = try fixture.registration()
         fixture.send(.register(old), from: first)
@@ -117,7 +125,8 @@ struct TopicTableTests {
     @Test("who withdraws is forgotten at once, and not buried again when the process ends")
     func withdraws() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         let registration = try fixture.registration()
         fixture.send(.register(registration), from: web)
@@ -131,21 +140,23 @@ struct TopicTableTests {
     @Test("a tombstone of another instance withdraws nothing")
     func withdrawsOnlyItself() throws {
         var fixture = try TopicTableFixture()
-        let (web, stranger) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let outsider = fixture.connect(2)
         let registration = try fixture.registration()
         fixture.send(.register(registration), from: web)
         #expect(
-            fixture.send(.withdraw(tombstone: registration.tombstone), from: stranger).refusals.count == 1)
-        fixture.send(.register(try fixture.registration("db", seed: 2)), from: stranger)
+            fixture.send(.withdraw(tombstone: registration.tombstone), from: outsider).refusals.count == 1)
+        fixture.send(.register(try fixture.registration("db", seed: 2)), from: outsider)
         #expect(
-            fixture.send(.withdraw(tombstone: registration.tombstone), from: stranger).refusals.count == 1)
+            fixture.send(.withdraw(tombstone: registration.tombstone), from: outsider).refusals.count == 1)
         #expect(fixture.table.status.announcements == 2)
     }
 
     @Test("a topic that is no longer announced is buried by the tombstone before")
     func stopsServing() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         let serving = try fixture.registration()
         fixture.send(.register(serving), from: web)
@@ -181,7 +192,8 @@ struct TopicTableTests {
     @Test("an older or repeated sequence changes nothing and isn't relayed")
     func ignoresOldSequences() throws {
         var fixture = try TopicTableFixture()
-        let (web, client) = (fixture.connect(1), fixture.connect(2))
+        let web = fixture.connect(1)
+        let client = fixture.connect(2)
         fixture.send(.subscribe(try fixture.topic("web")), from: client)
         fixture.send(.register(try fixture.registration(sequence: 5)), from: web)
         for sequence in [5, 4] as [UInt64] {

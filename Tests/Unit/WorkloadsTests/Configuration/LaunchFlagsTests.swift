@@ -39,11 +39,13 @@ struct LaunchFlagsTests {
         #expect(Set(names) == Set(LaunchFlagsTests.texts.keys).union(["workload", "namespace"]))
     }
 
-    /// What earlier versions wrote, and left in the folders of workloads that still run.
+    /// What earlier versions wrote, and left in the directories of workloads that still run.
     @Test("the bytes on the disk stay as they are")
     func bytes() throws {
         var values = WorkloadConfiguration(workload: workload)
-        (values.version, values.records, values.serves) = ("2", .required, [ServicePort(80, .tcp)])
+        values.version = "2"
+        values.records = .required
+        values.serves = [ServicePort(80, .tcp)]
         let names: [CBOR] = [.text("version"), .text("records"), .text("command")]
         let bytes = CBOR.array([.bytes(values.encoded()), .array(names)]).encoded()
         let flags = try flags(["version": ["2"], "records": ["required"], "serves": ["80"]])

@@ -118,7 +118,7 @@ import Workloads
     func launchMessages() throws {
         let start = SidecarStart(
             configuration: [1], instance: InstanceID([UInt8](repeating: 3, count: 16))!, incarnation: 2,
-            runtimeFolder: "/r", stateFolder: "/s", configFolder: "/c", executableDigest: nil,
+            runtimeDirectory: "/r", stateDirectory: "/s", configDirectory: "/c", executableDigest: nil,
             configurationPath: "/w.yaml", joins: true, logsToStandardError: false, executable: "/x")
         for message in [
             LauncherMessage.start(start), .network(.init(datapath: .veth, hasTAP: true, hasIPv6: true)),
@@ -139,7 +139,7 @@ import Workloads
     func launchMessagesOfOtherReleases() throws {
         let start = SidecarStart(
             configuration: [1], instance: InstanceID([UInt8](repeating: 3, count: 16))!, incarnation: 2,
-            runtimeFolder: "/r", stateFolder: "/s", configFolder: "/c", executableDigest: nil,
+            runtimeDirectory: "/r", stateDirectory: "/s", configDirectory: "/c", executableDigest: nil,
             configurationPath: "/w.yaml", joins: true, logsToStandardError: false, executable: "/x")
         func parts(_ bytes: [UInt8]) throws -> [CBOR] {
             guard case .array(let parts) = try CBOR(canonical: bytes) else { return [] }

@@ -58,7 +58,7 @@ struct RangeChoiceTests {
     func spec() throws {
         let earlier = WorkloadSpec(
             workload: try WorkloadName(namespace: "default", name: "a"), configuration: [], source: "",
-            folder: "/")
+            directory: "/")
         var new = earlier
         new.hasPrivateAddresses = true
         #expect(

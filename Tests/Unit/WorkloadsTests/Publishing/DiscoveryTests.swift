@@ -12,7 +12,8 @@ struct DiscoveryTests {
 
     @Test("the workload's address becomes the host's in A records and URLs, and nowhere else")
     func rewritten() {
-        let (own, host) = (Self.own, Self.host)
+        let own = Self.own
+        let host = Self.host
         let text: [UInt8] = [0, 0, 16, 0, 1, 0, 0, 0, 120, 0, 4] + own.bytes
         #expect(
             DiscoveryGroup.mdns.rewritten(Self.record + own.bytes + text, own: own, as: host) == Self.record

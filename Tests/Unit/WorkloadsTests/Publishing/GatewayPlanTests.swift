@@ -7,7 +7,7 @@ import Workloads
     private func makeSpec(_ name: String, _ lines: String...) throws -> WorkloadSpec {
         var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "shop", name: name), configuration: [], source: "",
-            folder: "/")
+            directory: "/")
         spec.published = try lines.map { try Publication(parsing: $0) }
         return spec
     }
@@ -18,7 +18,8 @@ import Workloads
 
     @Test("one config has the ports of all specs, whatever their order, and there is none without ports")
     func all() throws {
-        let (web, dns) = (try makeSpec("web", "443:8443,proxy=v2", "80:8443"), try makeSpec("dns", "53/udp"))
+        let web = try makeSpec("web", "443:8443,proxy=v2", "80:8443")
+        let dns = try makeSpec("dns", "53/udp")
         let gateway = try #require(GatewayPlan.configuration(for: [web, dns], after: nil))
         #expect(lines([web, dns]) == ["53:shop/dns:53/udp", "80:shop/web:8443", "443:shop/web:8443"])
         #expect(gateway.isGateway && gateway.contradictions().isEmpty && gateway.publish[2].header == .v2)
@@ -28,7 +29,8 @@ import Workloads
 
     @Test("a port stays with the workload that has it, and passes on when that gives it up")
     func collision() throws {
-        let (old, new) = (try makeSpec("old", "80"), try makeSpec("new", "127.0.0.1:80:80", "81"))
+        let old = try makeSpec("old", "80")
+        let new = try makeSpec("new", "127.0.0.1:80:80", "81")
         let current = GatewayPlan.configuration(for: [old], after: nil)
         #expect(lines([new, old], after: current) == ["80:shop/old:80", "81:shop/new:81"])
         #expect(lines([new], after: current) == ["127.0.0.1:80:shop/new:80", "81:shop/new:81"])

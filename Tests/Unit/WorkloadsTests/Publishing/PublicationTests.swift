@@ -106,13 +106,13 @@ struct PublicationTests {
     }
 
     @Test("clients get addresses that stand for them, the longest silent one's first when all are taken")
-    func standIns() throws {
-        var standIns = StandIns()
-        let clients = (0..<UInt32(StandIns.count)).map { IPAddress(v4: 0xC000_0200 + $0) }
-        let first = clients.map { standIns.address(for: $0) }
-        #expect(Set(first).count == StandIns.count && first[0].description == "198.19.255.1")
-        #expect(standIns.address(for: clients[0]) == first[0])
-        #expect(standIns.address(for: IPAddress(v4: 7)) == first[1])
-        #expect(standIns.all.contains { $0.address == first[1] && $0.client == IPAddress(v4: 7) })
+    func substitutes() throws {
+        var substitutes = SubstituteAddresses()
+        let clients = (0..<UInt32(SubstituteAddresses.count)).map { IPAddress(v4: 0xC000_0200 + $0) }
+        let first = clients.map { substitutes.address(for: $0) }
+        #expect(Set(first).count == SubstituteAddresses.count && first[0].description == "198.19.255.1")
+        #expect(substitutes.address(for: clients[0]) == first[0])
+        #expect(substitutes.address(for: IPAddress(v4: 7)) == first[1])
+        #expect(substitutes.all.contains { $0.address == first[1] && $0.client == IPAddress(v4: 7) })
     }
 }

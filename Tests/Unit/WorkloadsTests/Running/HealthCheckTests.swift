@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test("spans are docker's, and end at a day")
-    func spans() throws {
+    func durations() throws {
         for (text, milliseconds) in [
             ("1m30s", 90_000), ("500ms", 500), ("1.5s", 1_500), ("30", 30_000), ("24h", 86_400_000),
             ("0s", 0),
@@ -72,7 +72,7 @@ import Testing
         check.retries = 1
         check.interval = .milliseconds(9)
         #expect(check.contradiction != nil)
-        check.interval = Limits.healthSpanMaximum
+        check.interval = Limits.healthDurationMaximum
         #expect(check.contradiction == nil)
         check.timeout = .seconds(0)
         #expect(check.contradiction != nil)

@@ -4,24 +4,25 @@ import Testing
 @testable import Workloads
 
 @Suite("How many instances a config wants") struct InstanceRangeTests {
-    private func place(_ texts: String...) throws(ConfigurationError) -> PlaceSettings {
-        var place = PlaceSettings()
-        (place.reserve.processors, place.reserve.memory) = (500, 1 << 20)
-        for text in texts { try place.readInstances(text) }
-        return place
+    private func place(_ texts: String...) throws(ConfigurationError) -> PlacementSettings {
+        var placement = PlacementSettings()
+        placement.reserve.processors = 500
+        placement.reserve.memory = 1 << 20
+        for text in texts { try placement.readInstances(text) }
+        return placement
     }
 
     @Test("a range is read in any order and spelling, and written and read again")
     func range() throws {
-        let place = try place("most=10", "Min=2", "CPU=70 %", "memory=512 MiB", "down=never", "up=30s")
-        #expect(place.count == .number(2) && place.contradiction == nil)
-        let range = try #require(place.range)
+        let placement = try place("most=10", "Min=2", "CPU=70 %", "memory=512 MiB", "down=never", "up=30s")
+        #expect(placement.count == .number(2) && placement.contradiction == nil)
+        let range = try #require(placement.range)
         #expect((range.least, range.most) == (2, 10))
         #expect(range.processor == .share(70) && range.memory == .each(512 << 20))
         #expect(range.downAfter == nil && range.upAfter == .seconds(30))
-        var whole = place
+        var whole = placement
         whole.budget = InstanceBudget(.share(50))
-        #expect(try PlaceSettings(whole.item) == whole)
+        #expect(try PlacementSettings(whole.item) == whole)
         // As it stands in a file.
         guard case .fields(let fields) = range.value else { throw CBORError.unexpected(field: "range") }
         var again = InstanceRange()
@@ -46,7 +47,7 @@ import Testing
         #expect(try place("most=4").contradiction?.fix.contains("processor") == true)
         var none = try place("most=4", "processor=70%")
         #expect(none.contradiction == nil)
-        none.reserve = PlaceSettings.Reserve()
+        none.reserve = PlacementSettings.Reserve()
         #expect(none.contradiction?.fix == "add reserves: {processors: 0.5}")
         none.range?.processor = .each(200)
         #expect(none.contradiction == nil)
@@ -56,10 +57,10 @@ import Testing
 
     @Test("images are known by their names, and one digest alone is that of any")
     func digests() throws {
-        let (one, other) = (
-            "sha256:" + String(repeating: "a", count: 64), "sha256:" + String(repeating: "b", count: 64)
-        )
-        let (web, page) = (try ImageName(parsing: "nginx"), try ImageName(parsing: "ghcr.io/a/page:1"))
+        let one = "sha256:" + String(repeating: "a", count: 64)
+        let other = "sha256:" + String(repeating: "b", count: 64)
+        let web = try ImageName(parsing: "nginx")
+        let page = try ImageName(parsing: "ghcr.io/a/page:1")
         var digests = ImageDigests()
         #expect(digests.isEmpty)
         (digests[web], digests[page]) = (one, other)

@@ -23,7 +23,7 @@ import Testing
         return set
     }
 
-    @Test("one that ends at once for ever is started ever more seldom, beside the others")
+    @Test("one that always ends at once is started ever more seldom, beside the others")
     func pauses() throws {
         var set = Self.running("all", a: .always)
         var now = Self.begin
@@ -37,16 +37,16 @@ import Testing
             set.started(0, at: now)
         }
         #expect(pauses.prefix(3) == [100, 200, 400] && pauses.suffix(2) == [60_000, 60_000])
-        // One that has run for a minute begins the row anew.
+        // One that has run for a minute begins the row again.
         set.ended(0, 0, at: now + .seconds(60))
         #expect(set.next == now + .seconds(60) + .milliseconds(100))
         let standing = set.standings(at: now, wall: 5_000)[0]
         #expect(
             standing
-                == ProgramStanding(
+                == ProgramStatus(
                     name: "a", isRunning: false, startsAgain: true, since: 0, restarts: 12, lastEnd: 0))
         let standings = set.standings(at: now, wall: 5_000)
-        #expect(ProgramStanding.read(ProgramStanding.encoded(standings)) == standings)
+        #expect(ProgramStatus.read(ProgramStatus.encoded(standings)) == standings)
     }
 
     @Test("one that needs others waits for them, and a helper ends with the rest")
@@ -107,8 +107,8 @@ import Testing
         named.ended(1, 9, at: Self.begin)
         #expect(named.orders(at: Self.begin) == [Self.signal15])
         // One that doesn't listen is left behind.
-        #expect(named.next == Self.begin + Limits.programsEndingSpan)
-        #expect(named.orders(at: Self.begin + Limits.programsEndingSpan) == [] && named.outcome == 9)
+        #expect(named.next == Self.begin + Limits.programsEndingDuration)
+        #expect(named.orders(at: Self.begin + Limits.programsEndingDuration) == [] && named.outcome == 9)
     }
 
     @Test("asked to end, nothing is started again")

@@ -63,7 +63,8 @@ import Testing
         "several that share a group have what they have together, and all there is with one that isn't limited"
     )
     func together() throws {
-        let (one, other) = (try limits("memory=64m", "cpus=1"), try limits("memory=32m"))
+        let one = try limits("memory=64m", "cpus=1")
+        let other = try limits("memory=32m")
         #expect(ResourceLimits(together: [one, other]) == (try limits("memory=96m")))
         #expect(ResourceLimits(together: []) == ResourceLimits())
     }

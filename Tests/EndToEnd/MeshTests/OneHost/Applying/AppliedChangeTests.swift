@@ -9,7 +9,7 @@ struct AppliedChangeTests {
 
     @discardableResult
     private func apply(_ text: String, _ mesh: Mesh, _ options: String...) async throws -> String {
-        _ = mesh.makeFolder("shop")
+        _ = mesh.makeDirectory("shop")
         let file = try mesh.write(text, to: "shop/app.yaml")
         let applied = try await mesh.start(["mesh", "apply", file] + options, as: "apply").outcome(
             within: .seconds(120))
@@ -62,7 +62,8 @@ struct AppliedChangeTests {
                 """
             }
             try mesh.write("k", to: "key")
-            let (first, second) = (try FreePort.next(), try FreePort.next())
+            let first = try FreePort.next()
+            let second = try FreePort.next()
             try await apply(project("one", first), mesh)
             #expect(try await !apply(project("one", first), mesh, "--diff").contains("would"))
             let said = try await apply(project("two", second), mesh, "--diff")
@@ -78,7 +79,7 @@ struct AppliedChangeTests {
     }
 
     @Test("an emptyDir outlives its container, and not its Pod", arguments: Setting.pairs)
-    func emptyFolder(_ setting: Setting) async throws {
+    func emptyDirectory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("app")
             func pod(_ word: String) -> String {

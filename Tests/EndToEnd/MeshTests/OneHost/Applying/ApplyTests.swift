@@ -44,7 +44,7 @@ struct ApplyTests {
                 "curl", "-sS", "--retry", "5", "--retry-connrefused", "http://web.mesh:8080/web.yaml",
             ]
             let client = try await mesh.run("client", calls: ["web"], command: page)
-            // It began in its file's folder.
+            // It began in its file's directory.
             #expect(client.output.contains("workload: web"), "\(client)")
 
             let first = try await process("web", mesh)
@@ -65,8 +65,8 @@ struct ApplyTests {
             try await eventually("another run of web") { try await process("web", mesh) != first }
             let second = try await process("web", mesh)
             _ = try config(mesh, "web", "command: [sleep, \"1000\"]")
-            let anew = try await mesh.host("mesh", "apply", file)
-            #expect(anew.output == "default/web: was restarted, and runs\n", "\(anew)")
+            let reapplied = try await mesh.host("mesh", "apply", file)
+            #expect(reapplied.output == "default/web: was restarted, and runs\n", "\(reapplied)")
             #expect(try await process("web", mesh) != second)
 
             #expect(try await mesh.host("mesh", "stop", "web").isSuccess)
@@ -145,7 +145,7 @@ struct ApplyTests {
     }
 
     @Test(
-        "what runs is asked whether it does its work, and started anew where it doesn't",
+        "what runs is asked whether it does its work, and started again where it doesn't",
         arguments: Setting.pairs)
     func health(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

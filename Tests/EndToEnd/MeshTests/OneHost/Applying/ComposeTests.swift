@@ -6,11 +6,11 @@ import Testing
 
 @Suite(.scheduled(.medium))
 struct ComposeTests {
-    /// Files in a folder of their own, which is the project's name.
+    /// Files in a directory of their own, which is the project's name.
     private func write(_ mesh: Mesh, _ files: [String: String]) throws -> String {
-        let folder = mesh.makeFolder("shop")
+        let directory = mesh.makeDirectory("shop")
         for (name, text) in files { try mesh.write(text, to: "shop/" + name) }
-        return folder
+        return directory
     }
 
     private static let python =
@@ -98,13 +98,13 @@ struct ComposeTests {
             try await maker.add("redis", ImageMaker.usual + ["redis-server", "redis-cli"])
             let port = try FreePort.next()
             let user = maker.hasIdentities ? "www-data" : "\"33:33\""
-            let folder = try write(
+            let directory = try write(
                 mesh,
                 [
                     ".env": "GREETING=hello\n", "secret": "s\n", "page.py": ComposeTests.page,
                     "compose.yaml": ComposeTests.shop(mesh.datapath, port: port, user: user),
                 ])
-            let file = folder + "/compose.yaml"
+            let file = directory + "/compose.yaml"
             let applied = try await mesh.host("mesh", "apply", file, within: .seconds(120))
             #expect(applied.isSuccess, "\(applied)")
             let fetch = ["curl", "-sS", "--retry", "5", "--retry-connrefused", "http://127.0.0.1:\(port)/"]
@@ -149,7 +149,7 @@ struct ComposeTests {
                 http { access_log off; server { listen 80;
                   location /one/ { proxy_pass http://one:8000/; } location /two/ { proxy_pass http://second_one:8000/; } } }
                 """
-            let folder = try write(
+            let directory = try write(
                 mesh,
                 [
                     "nginx.conf": configuration, "one/page": "first\n", "two/page": "second\n",
@@ -173,7 +173,7 @@ struct ComposeTests {
                     networks: {a: {internal: true}, b: {internal: true}}
                     """,
                 ])
-            let applied = try await mesh.host("mesh", "apply", folder, within: .seconds(120))
+            let applied = try await mesh.host("mesh", "apply", directory, within: .seconds(120))
             #expect(applied.isSuccess, "\(applied)")
             for (path, text) in [("one", "first\n"), ("two", "second\n")] {
                 let page = try await mesh.host(
@@ -181,9 +181,9 @@ struct ComposeTests {
                     "http://127.0.0.1:\(port)/\(path)/page")
                 #expect(page.output == text, "\(page)")
             }
-            let stranger = try await mesh.host(
+            let outsider = try await mesh.host(
                 "mesh", "exec", "shop/one", "curl", "-sS", "-m", "5", "http://two:8000/page")
-            #expect(!stranger.isSuccess && stranger.output.isEmpty, "\(stranger)")
+            #expect(!outsider.isSuccess && outsider.output.isEmpty, "\(outsider)")
             #expect(try await mesh.host("mesh", "rm", "shop/*").isSuccess)
         }
     }
@@ -195,7 +195,7 @@ struct ComposeTests {
         try Skip.unlessInstalled("redis-cli")
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("app", ImageMaker.usual + ["redis-cli"])
-            let folder = try write(
+            let directory = try write(
                 mesh,
                 [
                     "compose.yaml": """
@@ -210,7 +210,7 @@ struct ComposeTests {
                         x-mesh: {state: eventual, datapath: \(mesh.datapath.rawValue)}
                     """
                 ])
-            let applied = try await mesh.host("mesh", "apply", folder, within: .seconds(120))
+            let applied = try await mesh.host("mesh", "apply", directory, within: .seconds(120))
             #expect(applied.isSuccess, "\(applied)")
             let sent = try await mesh.host(
                 "mesh", "exec", "shop/worker", "redis-cli", "-h", "redis", "rpush", "jobs", "letter")

@@ -71,7 +71,7 @@ struct ComposeWebTests {
             try await maker.add(
                 "maria", ImageMaker.usual + ["mariadbd", "mariadb"], more: ComposeWebTests.database)
             let port = try FreePort.next()
-            let folder = mesh.makeFolder("shop")
+            let directory = mesh.makeDirectory("shop")
             try mesh.write(ComposeWebTests.page, to: "shop/www/index.php")
             let file = try mesh.write(
                 ComposeWebTests.file(
@@ -87,7 +87,7 @@ struct ComposeWebTests {
             let proxied = lines[...end].joined(separator: "\n").replacingOccurrences(
                 of: "localhost {", with: "localhost {\n\ttls internal")
             try mesh.write("{\n\tskip_install_trust\n\tadmin off\n}\n\(proxied)\n", to: "shop/Caddyfile")
-            let applied = try await mesh.host("mesh", "apply", folder, within: .seconds(180))
+            let applied = try await mesh.host("mesh", "apply", directory, within: .seconds(180))
             #expect(applied.isSuccess, "\(applied)")
             for number in 1...2 {
                 let answer = try await mesh.host(

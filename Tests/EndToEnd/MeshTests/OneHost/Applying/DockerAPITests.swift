@@ -84,7 +84,7 @@ struct DockerAPITests {
             }
             #expect(try await names() == ["/front", "/shop-viewer-1"])
             let socket = try #require(
-                mesh.instanceFolders.map { $0 + "/api.sock" }.first { access($0, F_OK) == 0 })
+                mesh.instanceDirectories.map { $0 + "/api.sock" }.first { access($0, F_OK) == 0 })
             let script = try mesh.write(DockerAPITests.client, to: "client.py")
             let client = try mesh.start(["/usr/bin/python3", script, socket], as: "client")
             try await client.says("listens")

@@ -1,4 +1,4 @@
-// How many instances there are, which of them clients reach, and programs that are started anew alone.
+// How many instances there are, which of them clients reach, and programs that are started again alone.
 
 import Foundation
 import Glibc
@@ -148,7 +148,7 @@ struct InstancesTests {
         }
     }
 
-    @Test("one of several programs that is unhealthy begins anew, and the others go on")
+    @Test("one of several programs that is unhealthy begins again, and the others go on")
     func programs() async throws {
         try await Mesh.with(Setting.all[0]) { mesh in
             let file = try mesh.write(

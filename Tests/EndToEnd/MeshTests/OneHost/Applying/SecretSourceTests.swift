@@ -24,7 +24,7 @@ struct SecretSourceTests {
 
     /// Encrypts files in their place, and returns the variables that decrypt them.
     private func encrypt(_ mesh: Mesh, _ files: [String: String]) async throws -> [String: String] {
-        let tools = mesh.makeFolder("tools")
+        let tools = mesh.makeDirectory("tools")
         for name in ["sops", "age-keygen"] { try mesh.copyTool("conda/bin/" + name, into: tools) }
         for (name, text) in files { try mesh.write(text, to: name) }
         let path = ["PATH": "\(tools):\(mesh.environment["PATH"] ?? "")"]
@@ -40,12 +40,12 @@ struct SecretSourceTests {
     }
 
     @Test(
-        "a program gets its secrets, starts anew for a changed one alone, and no list, log or bundle has them"
+        "a program gets its secrets, starts again for a changed one alone, and no list, log or bundle has them"
     )
     func compose() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
-            let file = mesh.makeFolder("shop") + "/compose.yaml"
-            let out = mesh.makeFolder("shop/out", mode: 0o777)
+            let file = mesh.makeDirectory("shop") + "/compose.yaml"
+            let out = mesh.makeDirectory("shop/out", mode: 0o777)
             let keys = try await encrypt(
                 mesh,
                 [
@@ -127,8 +127,9 @@ struct SecretSourceTests {
                 #expect(json.isSuccess && json.output.contains(value), "\(json)")
             }
             try mesh.write("services: {a: {image: a, ports: [\"${PORT}\"]}}", to: "compose.yaml")
-            for verb in ["plan", "apply"] {
-                let wrong = try await mesh.host("mesh", verb, "--env-file", "wrong.env", environment: keys)
+            for subcommand in ["plan", "apply"] {
+                let wrong = try await mesh.host(
+                    "mesh", subcommand, "--env-file", "wrong.env", environment: keys)
                 #expect("\(wrong)".contains("[redacted]") && !"\(wrong)".contains("hush"), "\(wrong)")
             }
             let locked = try await mesh.host(

@@ -124,7 +124,7 @@ struct WatchTests {
         try await LocalNetwork.with("a") { hosts in
             let host = hosts[0]
             try await host.installSecondRelease()
-            try await host.install(try Executables.folder.get(), names: ["mesh"])
+            try await host.install(try Executables.directory.get(), names: ["mesh"])
             #expect(try await host.type("apply", try host.sleeper("idle")).contains("default/idle: runs"))
             try await host.type("rm", "idle")
             #expect(try await host.launchers().isEmpty)

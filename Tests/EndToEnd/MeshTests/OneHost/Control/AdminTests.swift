@@ -10,7 +10,7 @@ struct AdminTests {
     func endpoints(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let web = try await mesh.nginx("web", port: 8080, accepts: ["client"])
-            let socket = try await web.instanceFolder() + "/admin.sock"
+            let socket = try await web.instanceDirectory() + "/admin.sock"
             var status = stat()
             #expect(stat(socket, &status) == 0 && status.st_mode & 0o777 == 0o600)
             #expect(status.st_uid == mesh.person.uid)
@@ -44,7 +44,7 @@ struct AdminTests {
                 "client", calls: ["web"],
                 command: ["curl", "-sS", "-o", "/dev/null", "http://web.mesh:8080/long"])
             func bytes(of running: Running, _ name: String) async throws -> Int {
-                let socket = try await running.instanceFolder() + "/admin.sock"
+                let socket = try await running.instanceDirectory() + "/admin.sock"
                 let text = try await mesh.host(
                     "curl", "-sS", "--unix-socket", socket, "http://sidecar/metrics")
                 let line = text.output.split(separator: "\n").first { $0.hasPrefix(name + "{") }
@@ -60,7 +60,7 @@ struct AdminTests {
                     }
                 }
             }
-            let socket = try await web.instanceFolder() + "/admin.sock"
+            let socket = try await web.instanceDirectory() + "/admin.sock"
             let check = try await mesh.host(
                 "sh", "-c", "curl -sS --unix-socket \(socket) http://sidecar/metrics | promtool check metrics"
             )

@@ -78,9 +78,9 @@ struct LogsTests {
                 #expect((sum.output.prefix(64) == told.output.prefix(64)) == isAll, "\(sum) \(told)")
                 #expect(told.error == "mesh: ended with exit code 0\n")
             }
-            let folder = mesh.state + "/logs/default/bulk1mb/0"
-            let sizes = try FileManager.default.contentsOfDirectory(atPath: folder).map {
-                try FileManager.default.attributesOfItem(atPath: "\(folder)/\($0)")[.size] as? Int ?? 0
+            let directory = mesh.state + "/logs/default/bulk1mb/0"
+            let sizes = try FileManager.default.contentsOfDirectory(atPath: directory).map {
+                try FileManager.default.attributesOfItem(atPath: "\(directory)/\($0)")[.size] as? Int ?? 0
             }
             #expect(sizes.count == 6 && sizes.allSatisfy { $0 <= 1 << 20 }, "\(sizes)")
         }

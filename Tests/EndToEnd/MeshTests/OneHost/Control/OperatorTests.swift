@@ -11,8 +11,8 @@ struct OperatorTests {
         try await Mesh.with(setting) { mesh in
             let web = try await mesh.nginx("web", port: 8080, accepts: ["client"])
             let client = try mesh.launch("client", calls: ["web"], command: ["sleep", "300"])
-            let stranger = try mesh.launch("stranger", calls: ["web", "nobody"], command: ["sleep", "300"])
-            for running in [client, stranger] { try await running.isReady() }
+            let outsider = try mesh.launch("stranger", calls: ["web", "nobody"], command: ["sleep", "300"])
+            for running in [client, outsider] { try await running.isReady() }
             let first = try await mesh.host("mesh", "ping", "web", "--from", "client", "--json")
             #expect(first.isSuccess, "\(first)")
             let told = try #require(try JSON(parsing: first.output)["pings"].list.first)
@@ -31,7 +31,7 @@ struct OperatorTests {
             #expect(back.isSuccess && back.output.contains("dialled by the other side"), "\(back)")
             #expect(try await mesh.host("mesh", "ping", "unheard-of").ending == .exited(1))
             #expect(mesh.records(of: "web").allSatisfy { $0["event"].text != "open" })
-            for running in [web, client, stranger] { try await running.end() }
+            for running in [web, client, outsider] { try await running.end() }
         }
     }
 

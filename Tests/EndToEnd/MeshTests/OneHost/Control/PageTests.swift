@@ -25,15 +25,16 @@ struct PageTests {
             let welcome = try await get(address, "-c", "cookies")
             try #require(welcome.hasPrefix("303 "))
             #expect(try await get(address) == "403 ")
-            let (folder, next) = (String(welcome.dropFirst(4)), page.output.split(separator: "\n").last ?? "")
+            let directory = String(welcome.dropFirst(4))
+            let next = page.output.split(separator: "\n").last ?? ""
             #expect(try await get(String(next)) == welcome)
-            #expect(try await get(folder + "ps", "-b", "cookies") == "200 ")
-            #expect(try await get(folder + "ps") == "403 ")
+            #expect(try await get(directory + "ps", "-b", "cookies") == "200 ")
+            #expect(try await get(directory + "ps") == "403 ")
             #expect(
-                try await get(folder + "ps", "-b", "cookies", "-H", "Sec-Fetch-Site: same-site") == "403 ")
-            #expect(try await get(folder + "ps", "-b", "cookies", "-d", "a") == "405 ")
+                try await get(directory + "ps", "-b", "cookies", "-H", "Sec-Fetch-Site: same-site") == "403 ")
+            #expect(try await get(directory + "ps", "-b", "cookies", "-d", "a") == "405 ")
             for route in ["rm", "logs?name=--follow"] {
-                #expect(try await get(folder + route, "-b", "cookies") == "404 ")
+                #expect(try await get(directory + route, "-b", "cookies") == "404 ")
             }
 
             // An open page doesn't start a runner that was stopped.
@@ -41,7 +42,7 @@ struct PageTests {
             #expect(try await mesh.host("mesh", "apply", file).isSuccess)
             for runner in try mesh.processes(of: "mesh-runner") { kill(pid_t(runner), SIGTERM) }
             try await eventually("the runner's end") { try mesh.processes(of: "mesh-runner").isEmpty }
-            #expect(try await get(folder + "ps", "-b", "cookies") == "200 ")
+            #expect(try await get(directory + "ps", "-b", "cookies") == "200 ")
             #expect(try mesh.processes(of: "mesh-runner").isEmpty)
             #expect(try await mesh.host("mesh", "rm", file).isSuccess)
         }

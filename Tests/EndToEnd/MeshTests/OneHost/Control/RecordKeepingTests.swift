@@ -29,7 +29,7 @@ struct RecordKeepingTests {
                 "\(series)")
             #expect(series["certificates"].number == 2)
             #expect(series["signers"].list.map { $0.text?.hasSuffix("/ns/default/w/web") } == [true])
-            // Written anew, as anybody can who may write the file.
+            // Rewritten, as anybody can who may write the file.
             let path = try #require(series["files"].list.first?.text)
             let lines = try String(contentsOfFile: path, encoding: .utf8).split(separator: "\n")
             try mesh.write(lines.dropLast().joined(separator: "\n") + "\n", to: path, mode: 0o600)
@@ -43,7 +43,7 @@ struct RecordKeepingTests {
         arguments: Setting.pairs)
     func required(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            // A file where the folder of its records belongs.
+            // A file where the directory of its records belongs.
             let place = "\(mesh.state)/records/default/web"
             for path in [mesh.state, "\(mesh.state)/records", "\(mesh.state)/records/default"] {
                 mkdir(path, 0o700)
@@ -63,7 +63,8 @@ struct RecordKeepingTests {
             #expect(!refused.isSuccess, "\(refused)")
             let told = try #require(mesh.records(of: "client").last { $0["event"].text == "refused" })
             #expect(told["reason"].text == "unrecorded", "\(told)")
-            let log = try String(contentsOfFile: await web.instanceFolder() + "/sidecar.log", encoding: .utf8)
+            let log = try String(
+                contentsOfFile: await web.instanceDirectory() + "/sidecar.log", encoding: .utf8)
             #expect(log.contains("no flow opens until they can"), "\(log)")
             unlink(place)
             try await eventually("a page once the records are kept again") {

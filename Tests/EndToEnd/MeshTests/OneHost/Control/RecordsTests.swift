@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.scheduled)
 struct RecordsTests {
-    /// A mesh in which a client fetched a page, a stranger was denied, and a long download was cut.
+    /// A mesh in which a client fetched a page, an outsider was denied, and a long download was cut.
     private func eventful(
         _ setting: Setting, _ body: (_ mesh: Mesh, _ web: Running, _ cut: String) async throws -> Void
     ) async throws {
@@ -19,9 +19,9 @@ struct RecordsTests {
             let page = try await mesh.run(
                 "client", calls: ["web"], command: Curl.page("http://web.mesh:8080/"))
             #expect(page.line == "the page of web", "\(page)")
-            let stranger = try await mesh.run(
+            let outsider = try await mesh.run(
                 "stranger", calls: ["web"], command: Curl.page("http://web.mesh:8080/"))
-            #expect(!stranger.isSuccess, "\(stranger)")
+            #expect(!outsider.isSuccess, "\(outsider)")
             let long = try mesh.launch(
                 "long", calls: ["web"],
                 command: ["curl", "-sS", "-o", "/dev/null", "http://web.mesh:8080/long"])
@@ -85,9 +85,9 @@ struct RecordsTests {
     @Test("a changed, a missing and a moved line are found, with file and line", arguments: Setting.one)
     func tampered(_ setting: Setting) async throws {
         try await eventful(setting) { mesh, web, _ in
-            let folder = "\(mesh.state)/records/default/web"
-            let name = try #require(try FileManager.default.contentsOfDirectory(atPath: folder).first)
-            let content = try String(contentsOfFile: "\(folder)/\(name)", encoding: .utf8)
+            let directory = "\(mesh.state)/records/default/web"
+            let name = try #require(try FileManager.default.contentsOfDirectory(atPath: directory).first)
+            let content = try String(contentsOfFile: "\(directory)/\(name)", encoding: .utf8)
             let lines = content.split(separator: "\n").map(String.init)
             #expect(lines.count >= 5, "\(content)")
             func verify(_ lines: [String]) async throws -> Outcome {
@@ -107,7 +107,7 @@ struct RecordsTests {
             }
             // Its sidecar runs, and knows how many lines it wrote.
             try mesh.write(
-                lines.dropLast().joined(separator: "\n") + "\n", to: "\(folder)/\(name)", mode: 0o600)
+                lines.dropLast().joined(separator: "\n") + "\n", to: "\(directory)/\(name)", mode: 0o600)
             let cut = try await mesh.host("mesh", "records", "verify", "web")
             #expect(cut.ending == .exited(1) && cut.output.contains("missing at the end"), "\(cut)")
             try await web.end()

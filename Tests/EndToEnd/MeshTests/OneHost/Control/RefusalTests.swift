@@ -22,10 +22,10 @@ struct RefusalTests {
                 """
             let client = try await mesh.run("client", calls: ["web"], command: ["sh", "-c", script])
             #expect(client.line.hasPrefix("the page of web"), "\(client)")
-            let stranger = try await mesh.run(
+            let outsider = try await mesh.run(
                 "stranger", calls: ["web", "absent"],
                 command: ["sh", "-c", "curl -sS http://web.mesh:22/; curl -sS http://absent.mesh:5432/"])
-            #expect(!stranger.isSuccess, "\(stranger)")
+            #expect(!outsider.isSuccess, "\(outsider)")
 
             let told = refusals(mesh, of: "client").map {
                 "\($0["tried"].text ?? ""): \($0["rule"].text ?? "")"

@@ -32,7 +32,7 @@ struct ReloadTests {
         }
     }
 
-    @Test("a reload gives a stranger access, and a caller a new name to call", arguments: Setting.pairs)
+    @Test("a reload gives an outsider access, and a caller a new name to call", arguments: Setting.pairs)
     func widens(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try mesh.write(Nginx.workload(mesh, accepts: []), to: "web.yaml")

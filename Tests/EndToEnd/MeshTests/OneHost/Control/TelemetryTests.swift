@@ -102,7 +102,7 @@ struct TelemetryTests {
                 "client", calls: ["web"], options: options, command: Curl.page("http://web.mesh:8080/"))
             #expect(page.isSuccess, "\(page)")
             try await eventually("a warning") {
-                let log = try await web.instanceFolder() + "/sidecar.log"
+                let log = try await web.instanceDirectory() + "/sidecar.log"
                 return try String(contentsOfFile: log, encoding: .utf8).contains("spans aren't taken")
             }
             #expect(try await web.metrics().contains("mesh_spans_sent_total 0\n"))
@@ -113,7 +113,7 @@ struct TelemetryTests {
 extension Running {
     /// `GET /metrics`.
     func metrics() async throws -> String {
-        let socket = try await instanceFolder() + "/admin.sock"
+        let socket = try await instanceDirectory() + "/admin.sock"
         return try await mesh.host("curl", "-sS", "--unix-socket", socket, "http://sidecar/metrics").output
     }
 }

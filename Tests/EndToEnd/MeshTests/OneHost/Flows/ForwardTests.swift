@@ -40,7 +40,7 @@ struct ForwardTests {
             // So it is after an end that gives no time to tidy up.
             again.process.signal(SIGKILL)
             _ = try await again.outcome()
-            try await eventually("the end of what it had started") { mesh.instanceFolders.count == 1 }
+            try await eventually("the end of what it had started") { mesh.instanceDirectories.count == 1 }
             _ = web
         }
     }

@@ -33,8 +33,8 @@ struct FoundPortsTests {
             #expect(try await web.status()["serves"].list.compactMap(\.text) == ["8080/tcp", "8081/tcp"])
             let loopback = try await get(8082)
             #expect(loopback.ending == .exited(7), "\(loopback)")
-            let stranger = try await get(8080, "stranger")
-            #expect(stranger.ending == .exited(7), "\(stranger)")
+            let outsider = try await get(8080, "stranger")
+            #expect(outsider.ending == .exited(7), "\(outsider)")
         }
     }
 

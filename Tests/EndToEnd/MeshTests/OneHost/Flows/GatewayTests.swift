@@ -119,7 +119,9 @@ struct GatewayTests {
     func ports(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let web = try await web(mesh)
-            let (kept, closed, taken) = (try FreePort.next(), try FreePort.next(), try FreePort.next())
+            let kept = try FreePort.next()
+            let closed = try FreePort.next()
+            let taken = try FreePort.next()
             func publish(_ ports: UInt16...) throws -> String {
                 try config("mesh/gateway", ports.map { "\($0):default/web:7000" }, mesh)
             }

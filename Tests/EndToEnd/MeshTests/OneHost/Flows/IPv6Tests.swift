@@ -174,10 +174,10 @@ struct IPv6Tests {
 
                 """
             #expect(client.output == expected, "\(client)")
-            let stranger = try await mesh.run(
+            let outsider = try await mesh.run(
                 "stranger", calls: ["server"],
                 command: ["nc", "-6", "-zv", "-w", "20", "server.mesh", "7000"])
-            #expect(stranger.error.contains("Connection refused"), "\(stranger)")
+            #expect(outsider.error.contains("Connection refused"), "\(outsider)")
         }
     }
 }

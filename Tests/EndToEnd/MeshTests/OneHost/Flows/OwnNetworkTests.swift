@@ -52,7 +52,8 @@ struct OwnNetworkTests {
                     own, serves: ["any"], accepts: [other], calls: [other], environment: Self.unpinned,
                     command: script + [own, other])
             }
-            let (left, right) = (try await peers[0].outcome(), try await peers[1].outcome())
+            let left = try await peers[0].outcome()
+            let right = try await peers[1].outcome()
             let heard = "equal True\nchosen True\nconnected True\n"
             #expect(left.output == heard + "tcp 4001\n" && right.output == heard, "\(left) \(right)")
         }

@@ -96,7 +96,9 @@ struct PublishTests {
     @Test("the PROXY protocol, both ways, and UDP", arguments: Setting.pairs)
     func headers(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (told, telling, datagrams) = (try FreePort.next(), try FreePort.next(), try FreePort.next())
+            let told = try FreePort.next()
+            let telling = try FreePort.next()
+            let datagrams = try FreePort.next()
             let server = try mesh.launch(
                 options: [
                     "--publish", "\(told):7000,proxy=v1", "--publish", "\(telling):7000,accept-proxy",

@@ -55,7 +55,8 @@ struct AttestationTests {
             let running = try mesh.launch("w", command: [script, "a", "b c"])
             try await running.says("I am \(script) with a b c")
             let executable = try await running.identity()["executable"]
-            let (own, shell) = (try await digest(mesh, of: script), try await digest(mesh, of: "/bin/sh"))
+            let own = try await digest(mesh, of: script)
+            let shell = try await digest(mesh, of: "/bin/sh")
             #expect(executable["sha256"].text == own, "\(executable)")
             #expect(executable["interpreter"].text == "/bin/sh", "\(executable)")
             #expect(executable["interpreter_sha256"].text == shell, "\(executable)")

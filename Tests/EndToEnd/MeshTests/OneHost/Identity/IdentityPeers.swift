@@ -75,7 +75,7 @@ enum IdentityPeer {
 
 extension Mesh {
     /// An echoing server and a client that keeps three flows to it, with leaves of so many seconds.
-    func keepers(
+    func holders(
         leafSeconds: Int, environment extra: [String: String] = [:]
     ) async throws -> (server: Running, client: Running) {
         let environment = ["MESH_LEAF_SECONDS": "\(leafSeconds)"].merging(extra) { $1 }

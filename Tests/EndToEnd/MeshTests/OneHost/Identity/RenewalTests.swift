@@ -16,7 +16,7 @@ struct RenewalTests {
         arguments: Setting.pairs)
     func outlives(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (server, client) = try await mesh.keepers(leafSeconds: 4)
+            let (server, client) = try await mesh.holders(leafSeconds: 4)
             for rotation in 0..<Self.rotations {
                 try await mesh.order("trust", "rotate", "add")
                 try await renew(mesh)
@@ -64,7 +64,7 @@ struct RenewalTests {
         arguments: Setting.otherPairs)
     func missed(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (server, client) = try await mesh.keepers(leafSeconds: 12)
+            let (server, client) = try await mesh.holders(leafSeconds: 12)
             try #require(rename(mesh.state + "/trust", mesh.state + "/away") == 0)
             let metric = "mesh_identity_renewal_overdue{certificate=\"leaf\"} 1"
             try await eventually("an overdue renewal in the metrics") {
@@ -76,9 +76,9 @@ struct RenewalTests {
             let check = try await mesh.host("mesh", "check")
             #expect(check.ending == .exited(1), "\(check)")
             #expect(check.output.contains("should have been renewed"), "\(check)")
-            let folder = try await client.instanceFolder()
+            let directory = try await client.instanceDirectory()
             try await eventually("a warning in the log") {
-                let log = (try? String(contentsOfFile: folder + "/sidecar.log", encoding: .utf8)) ?? ""
+                let log = (try? String(contentsOfFile: directory + "/sidecar.log", encoding: .utf8)) ?? ""
                 return log.contains("of its life, and everything is cut at its end")
             }
             let outcome = try await client.outcome()
@@ -99,14 +99,14 @@ struct RenewalTests {
     }
 
     private func metrics(_ mesh: Mesh, of running: Running) async throws -> String {
-        let socket = try await running.instanceFolder() + "/admin.sock"
+        let socket = try await running.instanceDirectory() + "/admin.sock"
         return try await mesh.host("curl", "-sS", "--unix-socket", socket, "http://sidecar/metrics").output
     }
 
     @Test("a stage that would cut somebody is refused, and says whom", arguments: Setting.one)
     func rehearsal(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (_, client) = try await mesh.keepers(leafSeconds: 3600)
+            let (_, client) = try await mesh.holders(leafSeconds: 3600)
             try await mesh.order("trust", "rotate", "add")
             let early = try await mesh.host("mesh", "trust", "rotate", "remove")
             #expect(early.ending == .exited(1) && early.error.contains("sign first"), "\(early)")

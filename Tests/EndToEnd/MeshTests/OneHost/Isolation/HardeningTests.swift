@@ -14,7 +14,7 @@ struct HardeningTests {
     @Test("every process of a running mesh is closed in, on all its threads", arguments: Setting.all)
     func closedIn(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            // Something for the TAP, so that the userland stack starts.
+            // Something for the TAP, so that the user-space stack starts.
             let script = "while :; do nc -w 1 -z 192.0.2.1 9; sleep 0.2; done"
             let client = try mesh.launch("client", command: ["sh", "-c", script])
             try await client.isReady()

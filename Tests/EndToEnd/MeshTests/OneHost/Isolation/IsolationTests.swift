@@ -106,21 +106,21 @@ struct IsolationTests {
         }
     }
 
-    @Test("keys, sockets and other programs' folders are hidden", arguments: Setting.all)
+    @Test("keys, sockets and other programs' directories are hidden", arguments: Setting.all)
     func masks(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let other = try mesh.launch("other", serves: ["7000"], command: ["sleep", "60"])
             try await other.isReady()
-            let socket = try await other.instanceFolder() + "/admin.sock"
+            let socket = try await other.instanceDirectory() + "/admin.sock"
             #expect(FileManager.default.fileExists(atPath: mesh.state + "/trust/root.key"))
-            let secret = try mesh.write("x", to: mesh.folder + "/config/secret")
-            let folders = [
-                mesh.state, mesh.folder + "/config", mesh.folder + "/cache", "/var/cache/mesh",
+            let secret = try mesh.write("x", to: mesh.directory + "/config/secret")
+            let directories = [
+                mesh.state, mesh.directory + "/config", mesh.directory + "/cache", "/var/cache/mesh",
                 "$HOME/.cache/mesh", "/run/mesh",
                 "/run/dbus", "/run/systemd",
             ]
             let script = """
-                for path in \(folders.joined(separator: " ")); do ls -A $path 2>/dev/null; done
+                for path in \(directories.joined(separator: " ")); do ls -A $path 2>/dev/null; done
                 cat \(mesh.state)/trust/root.key \(mesh.state)/issuer/issuer.key \(secret) 2>/dev/null
                 curl -s -m 5 --unix-socket \(socket) http://x/status
                 curl -s -m 5 --unix-socket \(mesh.runtime)/node/topics.sock http://x/

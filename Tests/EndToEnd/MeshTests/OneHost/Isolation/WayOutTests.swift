@@ -77,7 +77,7 @@ struct WayOutTests {
     @Test("the host's abstract sockets are out of reach", arguments: Setting.onVeth)
     func abstractSockets(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let name = (mesh.folder as NSString).lastPathComponent
+            let name = (mesh.directory as NSString).lastPathComponent
             let server = try mesh.start(
                 try mesh.python(
                     "server",

@@ -69,8 +69,8 @@ struct AsOnHostTests {
     func agent(_ setting: Setting) async throws {
         try Skip.unlessInstalled("ssh-agent")
         try await Mesh.with(setting) { mesh in
-            let session = mesh.makeFolder("session", mode: 0o700)
-            let socket = mesh.makeFolder("session/keyring") + "/ssh"
+            let session = mesh.makeDirectory("session", mode: 0o700)
+            let socket = mesh.makeDirectory("session/keyring") + "/ssh"
             let variables = ["XDG_RUNTIME_DIR": session, "SSH_AUTH_SOCK": socket]
             _ = try mesh.start(["ssh-agent", "-D", "-a", socket], as: "agent")
             let list = ["ssh-add", "-l"]
@@ -121,11 +121,12 @@ struct AsOnHostTests {
     }
 
     @Test(
-        "a long home folder with an ü serves, also once the session's folder is gone", arguments: Setting.one)
+        "a long home directory with an ü serves, also once the session's directory is gone",
+        arguments: Setting.one)
     func home(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let home = mesh.makeFolder("jürgen " + String(repeating: "x", count: 100))
-            let session = mesh.makeFolder("session", mode: 0o700)
+            let home = mesh.makeDirectory("jürgen " + String(repeating: "x", count: 100))
+            let session = mesh.makeDirectory("session", mode: 0o700)
             let login = [
                 "env", "-u", "MESH_RUNTIME_DIR", "-u", "MESH_STATE_DIR", "-u", "MESH_CONFIG_DIR",
                 "HOME=\(home)",

@@ -82,7 +82,8 @@ struct EndingTests {
     }
 
     @Test(
-        "standard streams, arguments, environment and folder are the program's own", arguments: Setting.onVeth
+        "standard streams, arguments, environment and directory are the program's own",
+        arguments: Setting.onVeth
     )
     func streams(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -97,13 +98,13 @@ struct EndingTests {
             try input.fileHandleForWriting.write(contentsOf: Data("from input\n".utf8))
             try input.fileHandleForWriting.close()
             let outcome = try await running.outcome()
-            // ls reads its folder by a descriptor of its own.
+            // ls reads its directory by a descriptor of its own.
             #expect(outcome.output == "from input\na b green\n\(mesh.work)\n0\n1\n2\n3\n", "\(outcome)")
             #expect(outcome.error == "to error\n", "\(outcome)")
         }
     }
 
-    @Test("of inherited descriptors a file stays, and a folder is closed", arguments: Setting.onVeth)
+    @Test("of inherited descriptors a file stays, and a directory is closed", arguments: Setting.onVeth)
     func descriptors(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let script = "exec 7</etc 9</etc/passwd; exec mesh-launch -- ls /proc/self/fd | grep -x [79]"

@@ -251,7 +251,7 @@ struct SurvivalTests {
     func home(_ datapath: Datapath) async throws {
         try await Mesh.with(Setting(datapath, .ordinary)) { mesh in
             try Nginx.write(mesh, name: "web", port: 8080)
-            // Folders of its own alone, below a home that is as it was made.
+            // Directories of its own alone, below a home that is as it was made.
             let bare = ["MESH_RUNTIME_DIR": "", "MESH_STATE_DIR": "", "MESH_CONFIG_DIR": ""]
             let web = try mesh.launch(
                 "web", serves: ["8080"], accepts: ["client"], environment: bare,
@@ -259,7 +259,7 @@ struct SurvivalTests {
             let page = try await mesh.run(
                 "client", calls: ["web:8080"], environment: bare, command: Curl.page("http://web.mesh:8080/"))
             #expect(page.line == "the page of web", "\(page)")
-            let state = mesh.folder + "/home" + "/.local/state/mesh"
+            let state = mesh.directory + "/home" + "/.local/state/mesh"
             #expect(FileManager.default.fileExists(atPath: state + "/records/default/web"))
             _ = try await web.end()
             try await mesh.host("mesh", "node", "stop", environment: bare)

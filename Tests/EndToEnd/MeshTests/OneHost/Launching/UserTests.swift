@@ -54,7 +54,7 @@ struct UserTests {
     func postgres(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             guard let user = Person(named: "postgres") else { try Skip.now("there is no user postgres") }
-            // Such instances have their folders in mesh's own places, which a mesh of this machine may use.
+            // Such instances have their directories in mesh's own places, which a mesh of this machine may use.
             let places = ["/run/mesh", "/var/lib/mesh"]
             for place in places where FileManager.default.fileExists(atPath: place) {
                 try Skip.now("\(place) is there already, and isn't this test's to use")

@@ -105,7 +105,8 @@ struct PolicyTests {
     func manyRules(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let server = try await server(mesh)
-            let (friend, other) = (try await talker(mesh, "friend"), try await talker(mesh, "other"))
+            let friend = try await talker(mesh, "friend")
+            let other = try await talker(mesh, "other")
             let rules = (0..<1_500).map { "  - {name: r\($0), deny: {from: batch/w\($0)}}\n" }.joined()
             try await mesh.apply(
                 "unmatched: configs\nrules:\n\(rules)  - {name: stop, deny: {from: default/other}}\n")
@@ -119,7 +120,8 @@ struct PolicyTests {
     func defaultDeny(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await server(mesh)
-            let (friend, other) = (try await talker(mesh, "friend"), try await talker(mesh, "other"))
+            let friend = try await talker(mesh, "friend")
+            let other = try await talker(mesh, "other")
             try await mesh.apply(
                 "unmatched: deny\nrules: [{allow: {from: default/friend, to: default/server, ports: 7000}}]\n"
             )
@@ -136,7 +138,8 @@ struct PolicyTests {
     func locks(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await server(mesh)
-            let (friend, other) = (try await talker(mesh, "friend"), try await talker(mesh, "other"))
+            let friend = try await talker(mesh, "friend")
+            let other = try await talker(mesh, "other")
             try await mesh.operate("lock", "friend", "--ttl", "10m", "--reason", "odd")
             try await friend.says("cut after")
             #expect(try await mesh.reasons(from: "friend", to: "server") == ["lock"])
@@ -155,7 +158,8 @@ struct PolicyTests {
     func revokes(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await server(mesh)
-            let (one, two) = (try await talker(mesh, "one"), try await talker(mesh, "two"))
+            let one = try await talker(mesh, "one")
+            let two = try await talker(mesh, "two")
             let instance = try #require(try await one.status()["instance"].text)
             try await mesh.operate("identity", "revoke", instance, "--reason", "stolen")
             try await one.says("cut after")

@@ -7,10 +7,10 @@ import Testing
 struct PublishedPolicyTests {
     /// Of every namespace.
     private func records(of mesh: Mesh) -> [JSON] {
-        let folder = mesh.state + "/records"
-        let files = FileManager.default.enumerator(atPath: folder)?.compactMap { $0 as? String } ?? []
+        let directory = mesh.state + "/records"
+        let files = FileManager.default.enumerator(atPath: directory)?.compactMap { $0 as? String } ?? []
         return files.filter { $0.hasSuffix(".jsonl") }.flatMap { file in
-            ((try? String(contentsOfFile: folder + "/" + file, encoding: .utf8)) ?? "")
+            ((try? String(contentsOfFile: directory + "/" + file, encoding: .utf8)) ?? "")
                 .split(separator: "\n").compactMap { try? JSON(parsing: String($0)) }
         }
     }

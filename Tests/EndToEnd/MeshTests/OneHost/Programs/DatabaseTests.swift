@@ -58,11 +58,11 @@ struct DatabaseTests {
             let source = setting.datapath == .veth ? "\n198.18." : "\n198.19."
             #expect(client.output.contains(source), "\(client)")
 
-            let stranger = try await mesh.run(
+            let outsider = try await mesh.run(
                 "stranger", calls: ["db"], environment: ["PATH": Postgres.path(mesh)],
                 command: ["psql", "-h", "db.mesh", "-U", "app", "-d", "postgres", "-c", "select 1"])
-            #expect(stranger.ending == .exited(2), "\(stranger)")
-            #expect(stranger.error.contains("Connection refused"), "\(stranger)")
+            #expect(outsider.ending == .exited(2), "\(outsider)")
+            #expect(outsider.error.contains("Connection refused"), "\(outsider)")
         }
     }
 
@@ -108,26 +108,27 @@ struct DatabaseTests {
 }
 
 enum Postgres {
-    static let folder = "\(Installed.postgres)/bin"
+    static let directory = "\(Installed.postgres)/bin"
 
-    static func path(_ mesh: Mesh) -> String { "\(folder):\(mesh.bin):\(Installed.searchPath)" }
+    static func path(_ mesh: Mesh) -> String { "\(directory):\(mesh.bin):\(Installed.searchPath)" }
 
     /// Never root: as its own makers demand.
     private static func become(_ mesh: Mesh) -> [String] {
         mesh.person.uid == 0 ? ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"] : []
     }
 
-    /// A new cluster's folder, which lets the mesh's addresses in without a password.
+    /// A new cluster's directory, which lets the mesh's addresses in without a password.
     static func makeCluster(_ mesh: Mesh) async throws -> String {
-        try Skip.unlessInstalled("\(folder)/initdb", "\(folder)/psql")
-        let data = mesh.makeFolder("data", mode: 0o700)
+        try Skip.unlessInstalled("\(directory)/initdb", "\(directory)/psql")
+        let data = mesh.makeDirectory("data", mode: 0o700)
         if mesh.person.uid == 0 {
             guard let user = Person(named: "postgres") else { try Skip.now("there is no user postgres") }
             chown(data, user.uid, user.gid)
         }
         let made = try await mesh.start(
             become(mesh) + [
-                "\(folder)/initdb", "-N", "-A", "trust", "-U", "app", "--no-locale", "-E", "UTF8", "-D", data,
+                "\(directory)/initdb", "-N", "-A", "trust", "-U", "app", "--no-locale", "-E", "UTF8", "-D",
+                data,
             ], as: "initdb"
         ).outcome()
         guard made.isSuccess else { throw HarnessError("initdb: \(made)") }
@@ -139,7 +140,7 @@ enum Postgres {
     }
 
     static func server(_ data: String) -> [String] {
-        ["\(folder)/postgres", "-D", data, "-k", "", "-c", "listen_addresses=*", "-c", "fsync=off"]
+        ["\(directory)/postgres", "-D", data, "-k", "", "-c", "listen_addresses=*", "-c", "fsync=off"]
     }
 
     /// A server on a new cluster, behind its sidecar as `db`.

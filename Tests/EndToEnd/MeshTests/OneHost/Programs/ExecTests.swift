@@ -130,7 +130,7 @@ struct ExecTests {
         try await Mesh.with(setting) { mesh in
             let first = try mesh.launch("web", environment: ["WHICH": "first"], command: ["sleep", "1000"])
             try await first.isReady()
-            let id = try #require(try await first.instanceFolder().split(separator: "/").last).prefix(8)
+            let id = try #require(try await first.instanceDirectory().split(separator: "/").last).prefix(8)
             let second = try mesh.launch("web", environment: ["WHICH": "second"], command: ["sleep", "1000"])
             try await second.isReady()
             let both = try await mesh.host("mesh", "exec", "web", "sh", "-c", "echo $WHICH")

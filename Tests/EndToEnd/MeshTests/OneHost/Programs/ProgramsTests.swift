@@ -18,7 +18,7 @@ struct ProgramsTests {
         arguments: Setting.pairs)
     func together(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            _ = mesh.makeFolder("jobs")
+            _ = mesh.makeDirectory("jobs")
             let file = try config(
                 mesh, "accepts: [client]", "programs:", "  web: [python3, -m, http.server, \"8080\"]",
                 "  worker:",

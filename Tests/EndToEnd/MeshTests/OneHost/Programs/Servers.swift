@@ -12,8 +12,8 @@ enum Curl {
 enum Nginx {
     /// A site with a page that names it, and a file of 1 GB that takes no room, sent at 2 MB/s.
     static func write(_ mesh: Mesh, name: String, port: Int) throws {
-        let folder = mesh.makeFolder(name)
-        for path in ["site", "temporary"] { _ = mesh.makeFolder("\(name)/\(path)") }
+        let directory = mesh.makeDirectory(name)
+        for path in ["site", "temporary"] { _ = mesh.makeDirectory("\(name)/\(path)") }
         try mesh.write("the page of \(name)\n", to: "\(name)/site/index.html")
         let long = try mesh.write("", to: "\(name)/site/long")
         truncate(long, 1 << 30)
@@ -21,7 +21,7 @@ enum Nginx {
             """
             \(mesh.person.uid == 0 ? "user www-data;" : "")
             worker_processes 1;
-            pid \(folder)/pid;
+            pid \(directory)/pid;
             error_log stderr;
             events { worker_connections 256; }
             http {

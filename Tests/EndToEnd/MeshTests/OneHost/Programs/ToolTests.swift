@@ -56,7 +56,8 @@ struct ToolTests {
                 command: ["iperf3", "-c", "speed.mesh", "-u", "-b", "4M", "-t", "1", "-l", "1200", "-J"])
             let report = try JSON(parsing: run.output)
             let sum = report["end"]["sum"]
-            let (sent, lost) = (sum["packets"].number ?? 0, sum["lost_packets"].number ?? 0)
+            let sent = sum["packets"].number ?? 0
+            let lost = sum["lost_packets"].number ?? 0
             withKnownIssue("the first datagram or its answer is lost", isIntermittent: true) {
                 #expect(sent > 100 && lost * 10 < sent, "\(report)")
             } when: {

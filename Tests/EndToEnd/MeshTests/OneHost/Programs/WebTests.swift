@@ -27,7 +27,7 @@ struct WebTests {
     func python(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("/usr/bin/python3")
-            _ = mesh.makeFolder("site")
+            _ = mesh.makeDirectory("site")
             try mesh.write("from python", to: "site/page")
             let server = try mesh.launch(
                 "web", serves: ["8000"], accepts: ["client"],
@@ -114,7 +114,7 @@ struct WebTests {
 
     private func reachLoopback(_ setting: Setting, _ address: String) async throws {
         try await Mesh.with(setting) { mesh in
-            _ = mesh.makeFolder("site")
+            _ = mesh.makeDirectory("site")
             try mesh.write("from loopback", to: "site/page")
             let server = try mesh.launch(
                 "web", serves: ["8000"], accepts: ["client"],

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Strings that are absorbed during a turn") struct AbsorbTests {
     /// A turn's changes, mostly plain strings, among few keys.
-    private static func turn(_ dice: inout Dice) -> [Mutation] {
+    private static func turn(_ dice: inout CommandRandom) -> [Mutation] {
         (0..<dice.below(24)).map { _ in
             let key = ByteString("key\(dice.below(6))")
             let value = ByteString(String(repeating: "v", count: dice.below(200)))
@@ -20,7 +20,7 @@ import Testing
 
     @Test("make the delta that they would have made at its end", arguments: 1...20 as ClosedRange<UInt64>)
     func makeTheSameDelta(seed: UInt64) throws {
-        var dice = Dice(seed: seed)
+        var dice = CommandRandom(seed: seed)
         var (early, late) = (ModelReplica(1), ModelReplica(1))
         var other = ModelReplica(2)
         for _ in 0..<60 {

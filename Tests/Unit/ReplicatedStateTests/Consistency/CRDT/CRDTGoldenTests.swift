@@ -257,7 +257,8 @@ struct CRDTGoldenTests {
 
     @Test("the longest expiry wins, and PERSIST is longer than any")
     mutating func expiries() throws {
-        let (soon, late) = (WallTime(milliseconds: 2_000_000), WallTime(milliseconds: 3_000_000))
+        let soon = WallTime(milliseconds: 2_000_000)
+        let late = WallTime(milliseconds: 3_000_000)
         group.run(0, .setString("k", "v"))
         try group.sync()
         group.run(0, .setExpiry("k", late))
@@ -290,7 +291,7 @@ struct CRDTGoldenTests {
         #expect(group.replicas.allSatisfy { $0.store.keyCount == 0 })
     }
 
-    @Test("a key that is set again after its time begins anew, on a replica that only hides it")
+    @Test("a key that is set after its time begins again, on a replica that only hides it")
     mutating func expiryThenSet() throws {
         group.run(0, .setString("k", "v"), .setExpiry("k", WallTime(milliseconds: 1_000_100)))
         try group.sync()

@@ -21,7 +21,7 @@ private struct GossipScenario {
     /// The furthest that a clock was ahead.
     var latestOffset: Int64 = 0
     /// Replicas leave, and those that crash had everything on their disks; or none leaves, and disks may be old: a
-    /// disk from before somebody was forgotten for good is refused.
+    /// disk from before somebody was forgotten permanently is refused.
     let canLeave: Bool
 
     /// Of every replica.

@@ -161,7 +161,8 @@ struct RandomHistory {
     }
 
     private mutating func gossip() {
-        let (from, to) = (numbers.below(group.replicas.count), numbers.below(group.replicas.count))
+        let from = numbers.below(group.replicas.count)
+        let to = numbers.below(group.replicas.count)
         guard from != to else { return }
         let other = group.replicas[from].store
         group.replicas[to].store.observe(other.version, of: other.replica)

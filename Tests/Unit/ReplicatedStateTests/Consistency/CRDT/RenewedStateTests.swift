@@ -3,7 +3,7 @@ import Testing
 @testable import Primitives
 @testable import ReplicatedState
 
-@Suite("A state that is written anew")
+@Suite("A state that is rewritten")
 struct RenewedStateTests {
     private static let name = [UInt8](repeating: 9, count: 16)
 
@@ -26,7 +26,7 @@ struct RenewedStateTests {
     }
 
     @Test("is taken by replicas that refuse the one it was, with all that it shows and nothing else of it")
-    func comeback() throws {
+    func startAtBoot() throws {
         var network = ModelNetwork(4)
         network.write(3, .setString("k", "v"))
         network.deliver()
@@ -50,7 +50,7 @@ struct RenewedStateTests {
         #expect(network.replicas[0].keyspace.string("own") == nil)
 
         let shown = network.replicas[3].store.shown()
-        let renewed = try contents(network.replicas[3].store).anew(
+        let renewed = try contents(network.replicas[3].store).reimported(
             as: RenewedStateTests.name, at: network.replicas[3].time, seed: 5)
         network.refusals = []
         network.replace(3, try replica(renewed, at: network.replicas[3].time))
@@ -63,7 +63,7 @@ struct RenewedStateTests {
             // Nobody could tell that this was removed.
             #expect(network.replicas[index].keyspace.string("k") == "v")
             #expect(network.replicas[index].keyspace.string("x") == "39")
-            #expect(network.replicas[index].store.replicas.place(of: old.store.replica) == nil)
+            #expect(network.replicas[index].store.replicas.position(of: old.store.replica) == nil)
         }
     }
 
@@ -87,7 +87,7 @@ struct RenewedStateTests {
         network.deliver()
         if !hasTheirLog { for index in [0, 2] { try network.restart(index) } }
 
-        let renewed = try contents(left).anew(
+        let renewed = try contents(left).reimported(
             as: RenewedStateTests.name, at: network.replicas[0].time, seed: 5)
         network.refusals = []
         network.parts = [0, 0, 0]
@@ -117,7 +117,7 @@ struct RenewedStateTests {
         var broken = try contents(source.store)
         broken.chunks.removeLast()
         #expect(throws: StateUnreadable.self) {
-            try broken.anew(as: RenewedStateTests.name, at: source.time, seed: 1)
+            try broken.reimported(as: RenewedStateTests.name, at: source.time, seed: 1)
         }
     }
 }

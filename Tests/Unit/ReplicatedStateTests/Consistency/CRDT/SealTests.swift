@@ -66,8 +66,8 @@ struct SealTests {
         let first = network.replicas[0].store.replica
         try network.restart(0)
         for _ in 0..<10 { network.tick() }
-        let place = try #require(network.replicas[0].store.replicas.place(of: first))
-        #expect(network.replicas[0].store.standings[place].isRetired)
+        let position = try #require(network.replicas[0].store.replicas.position(of: first))
+        #expect(network.replicas[0].store.standings[position].isRetired)
         network.parts = [0, 1]
         try network.restart(1, from: disk)
         network.write(1, .delete("h"))
@@ -135,7 +135,7 @@ struct SealTests {
     }
 
     @Test("and one of them that comes back is refused")
-    func comeback() {
+    func startAtBoot() {
         var network = ModelNetwork(4)
         network.write(3, .setString("k", "v"))
         network.deliver()
@@ -149,7 +149,7 @@ struct SealTests {
             network.write(3, .setString("x", ByteString("\(round)")))
             for _ in 0..<5 { network.tick() }
         }
-        #expect(network.replicas[0].store.replicas.place(of: old.store.replica) == nil)
+        #expect(network.replicas[0].store.replicas.position(of: old.store.replica) == nil)
         for _ in 0..<3 { network.tick() }
         #expect(network.isConverged)
         #expect(network.refusals == [])
@@ -186,7 +186,7 @@ struct SealTests {
 }
 
 extension SealTests {
-    @Test("two with one name, as a folder and its copy, take nothing of each other, and both say so")
+    @Test("two with one name, as a directory and its copy, take nothing of each other, and both say so")
     func namesakes() throws {
         var network = ModelNetwork(3)
         network.deliver()
@@ -200,7 +200,8 @@ extension SealTests {
         #expect(network.refusals.contains(.join(.impostor(name))))
         #expect(network.replicas[0].keyspace.string("k") == "one")
         #expect(network.replicas[2].keyspace.string("k") == "other")
-        let (one, other) = (network.gossips[0].peers, network.gossips[2].peers)
+        let one = network.gossips[0].peers
+        let other = network.gossips[2].peers
         #expect(one.map(\.refuses) == [false, true] && other.map(\.refuses) == [true, false])
     }
 

@@ -19,7 +19,7 @@ private struct Churn {
         network.keepsKeyspaces = false
     }
 
-    /// A replica joins, all four write, and it leaves for good or starts again.
+    /// A replica joins, all four write, and it leaves permanently or starts again.
     mutating func round(_ number: Int, operations count: Int) throws {
         var left = count
         while left > 0 {
@@ -117,16 +117,16 @@ struct StateFigureTests {
         for index in 0..<3 {
             if isLogTooShort { network.replicas[index].store.log.bytesMaximum = 100_000 }
             for step in 0..<writes {
-                let (key, value) = (
-                    "key:\(index):\(step % (writes / 2))", "value of thirty-two bytes, \(step)"
-                )
+                let key = "key:\(index):\(step % (writes / 2))"
+                let value = "value of thirty-two bytes, \(step)"
                 payload += key.utf8.count + value.utf8.count
                 network.replicas[index].now += step % 100 == 0 ? 1 : 0
                 network.write(index, .setString(ByteString(key), ByteString(value)))
             }
         }
         network.parts = [0, 0, 0]
-        let (bytes, messages) = (network.byteCount, network.messageCount)
+        let bytes = network.byteCount
+        let messages = network.messageCount
         let start = ContinuousClock.now
         var seconds = 0
         while !network.isConverged, seconds < 20 {

@@ -14,7 +14,8 @@ struct StateFuzzTests {
         var bytes: [UInt8] = []
         while let piece = export.next(1_000) { bytes += piece }
         var numbers = SeededNumbers(state: seed)
-        var (refused, merged) = (0, 0)
+        var refused = 0
+        var merged = 0
         for _ in 0..<1_500 {
             var other = history.beforeSync[1]
             do {
@@ -89,7 +90,7 @@ struct StateFuzzTests {
             .rangesAnswered(session: 1, round: 2, [.equal, .split, .taken]),
             .stateWanted(session: 1, offset: 7), .truncated(other),
             .statePiece(.init(session: 1, offset: 3, bytes: [1, 2])), .acknowledgement(version, nil),
-            .refused(other, isForGood: true),
+            .refused(other, isPermanent: true),
         ]
         var numbers = SeededNumbers(state: 1)
         for message in messages {

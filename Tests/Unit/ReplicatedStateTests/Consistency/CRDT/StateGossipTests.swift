@@ -63,9 +63,11 @@ struct ModelNetwork {
     /// Another process in the place of a replica. What was on its way to it or from it is lost.
     mutating func replace(_ index: Int, _ replica: ModelReplica) {
         messages.removeAll { $0.from == index || $0.to == index }
-        let (now, wallOffset) = (replicas[index].now, replicas[index].wallOffset)
+        let now = replicas[index].now
+        let wallOffset = replicas[index].wallOffset
         replicas[index] = replica
-        (replicas[index].now, replicas[index].wallOffset) = (now, wallOffset)
+        replicas[index].now = now
+        replicas[index].wallOffset = wallOffset
         gossips[index] = StateGossip()
         for other in replicas.indices where other != index {
             handle(other, .peerDown(ModelNetwork.id(index)))

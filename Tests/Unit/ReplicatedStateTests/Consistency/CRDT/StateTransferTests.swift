@@ -155,7 +155,8 @@ struct StateTransferTests {
             var history = RandomHistory(seed: seed, subject)
             history.settles = false
             try history.run(steps: 60)
-            var (one, other) = (history.beforeSync[0], history.beforeSync[1])
+            var one = history.beforeSync[0]
+            var other = history.beforeSync[1]
             let before = other
             try meet(&one, &other)
             #expect(one.store.version == other.store.version)
@@ -175,7 +176,8 @@ struct StateTransferTests {
     /// Each takes the other's state, as it was when they met, until a merge makes no waiting delta ready.
     private func meet(_ one: inout ModelReplica, _ other: inout ModelReplica) throws {
         for _ in 0..<20 {
-            let (first, second) = (one, other)
+            let first = one
+            let second = other
             try one.merge(second)
             try other.merge(first)
             if one.store.version == other.store.version { return }

@@ -58,7 +58,8 @@ struct RaftLogTests {
                     from: ids[1], at: now)
                 core.persisted(through: term * 10, at: now)
             }
-            let (isLeading, last) = (core.isLeader, core.last)
+            let isLeading = core.isLeader
+            let last = core.last
             #expect(isLeading && last == RaftPosition(index: 3, term: 4))
             for (index, commit) in [(2, expected), (3, 3)] as [(UInt64, UInt64)] {
                 core.receive(
@@ -111,7 +112,8 @@ struct RaftLogTests {
 
     @Test("a log that was cut and compacted still knows its members")
     func members() {
-        let (first, second) = (RaftMembership(voters: [RaftNodeID(1)]), RaftProperties.members)
+        let first = RaftMembership(voters: [RaftNodeID(1)])
+        let second = RaftProperties.members
         var log = RaftLog(base: RaftPosition(), members: first)
         for entry in [entry(1), RaftEntry(term: 1, .members(second)), entry(2)] { log.append(entry) }
         #expect(log.members == second && log.members(at: 1) == first)

@@ -67,7 +67,9 @@ enum RaftProperties {
 
     static var hardState: HardState {
         var hardState = HardState()
-        (hardState.currentTerm, hardState.votedFor, hardState.incarnation) = (200, node, 3)
+        hardState.currentTerm = 200
+        hardState.votedFor = node
+        hardState.incarnation = 3
         return hardState
     }
 

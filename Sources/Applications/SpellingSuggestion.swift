@@ -1,0 +1,33 @@
+/// Finding what somebody meant.
+package enum SpellingSuggestion {
+    /// The known word nearest to `word`, or nil where none is near.
+    package static func nearest(to word: String, among known: [String]) -> String? {
+        let word = Array(word.prefix(64).lowercased())
+        let best = known.map { (name: $0, distance: distance(word, Array($0))) }
+            .min { $0.distance < $1.distance }
+        guard let best, best.distance <= max(1, best.name.count / 3) else { return nil }
+        return best.name
+    }
+
+    static func distance(_ left: String, _ right: String) -> Int {
+        distance(Array(left.prefix(64)), Array(right))
+    }
+
+    /// How many letters are added, left out, replaced or swapped with their neighbour (optimal string
+    /// alignment).
+    private static func distance(_ left: [Character], _ right: [Character]) -> Int {
+        var rows = [Array(0...right.count)]
+        for (i, a) in left.enumerated() {
+            var row = [i + 1]
+            for (j, b) in right.enumerated() {
+                var least = min(row[j] + 1, rows[i][j + 1] + 1, rows[i][j] + (a == b ? 0 : 1))
+                if i > 0, j > 0, a == right[j - 1], left[i - 1] == b {
+                    least = min(least, rows[i - 1][j - 1] + 1)
+                }
+                row.append(least)
+            }
+            rows.append(row)
+        }
+        return rows[left.count][right.count]
+    }
+}

@@ -1,0 +1,166 @@
+// Which files are a compose project, and what its reader gets of the host: other files, variables, the user's home.
+
+import Applications
+import CLinuxShims
+import ConfigFiles
+import Glibc
+import HostSupport
+import Primitives
+import Workloads
+
+package struct ComposeDirectory {
+    /// As compose looks for them.
+    static let names = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"]
+
+    /// Whole paths.
+    let files: [String]
+    let directory: String
+
+    /// - Parameters:
+    ///   - files: whole paths.
+    ///   - isExact: whether they are all; otherwise the override of one that stands alone is a part.
+    init(_ files: [String], isExact: Bool) {
+        directory = FilePath.directory(of: files.first ?? "/")
+        self.files = files.count == 1 && !isExact ? files + ComposeDirectory.override(of: files[0]) : files
+    }
+
+    package static func project(in directory: String) -> String? {
+        names.first { FileStatus("\(directory)/\($0)")?.isDirectory == false }.map {
+            directory == "/" ? "/\($0)" : "\(directory)/\($0)"
+        }
+    }
+
+    /// Whether compose would find a file of this name by itself.
+    package static func isNamed(_ name: String) -> Bool {
+        names.contains(name) || name.contains("compose.override.y")
+    }
+
+    /// What is to be applied: the files that are named, or those of `COMPOSE_FILE`, or the project of the current
+    /// directory, or of the nearest one above it.
+    package static func named(_ paths: [String], _ options: ComposeSelection?) throws(CommandError)
+        -> [String]
+    {
+        let given = paths + (options?.file ?? [])
+        guard given.isEmpty else { return given }
+        let here = whole(".").dropLast(2)
+        let variables = ProcessEnvironment.environment()
+        let own = try? text(here + "/.env").map { try DotEnv.read($0, outer: { variables[$0] }) }
+        func variable(_ name: String) -> String? {
+            variables[name] ?? own?.last { $0.name == name }?.value
+        }
+        if let list = variable("COMPOSE_FILE"), !list.isEmpty {
+            let separator = variable("COMPOSE_PATH_SEPARATOR")?.first ?? ":"
+            return list.split(separator: separator).map(String.init)
+        }
+        var directory = String(here)
+        while true {
+            if let project = project(in: directory) { return [project] }
+            guard directory != "/", !directory.isEmpty else { break }
+            directory = FilePath.directory(of: directory)
+        }
+        throw CommandError(
+            "no file is named, and neither this directory nor one above it has a compose.yaml",
+            fix: "name a file",
+            exitCode: 64)
+    }
+
+    /// `compose.override.yaml` beside `compose.yaml`, in any of the spellings of both.
+    private static func override(of path: String) -> [String] {
+        guard names.contains(where: { path.hasSuffix("/" + $0) }) else { return [] }
+        let base = path[...(path.lastIndex(of: "/") ?? path.startIndex)]
+        let paths = ["compose", "docker-compose"].flatMap {
+            ["\(base)\($0).override.yml", "\(base)\($0).override.yaml"]
+        }
+        return paths.first { FileStatus($0) != nil }.map { [$0] } ?? []
+    }
+
+    /// Whether a file is one of compose's, by its keys; what can't be read is one by its name.
+    package static func isOne(_ bytes: [UInt8], path: String) -> Bool {
+        let source = ComposeSource(path: path, directory: "/")
+        guard let text = try? SavedText.utf8(bytes) else { return false }
+        let words = ["services", "include"]
+        guard words.contains(where: { text.contains(Array($0.utf8)) }) else {
+            return names.contains { path.hasSuffix("/" + $0) }
+        }
+        // A long file isn't parsed twice where its lines say enough.
+        let lines = text.split(separator: UInt8(ascii: "\n"))
+        let has = { (word: String) in lines.contains { $0.starts(with: word.utf8) } }
+        if has("services:"), !has("mesh:"), !has("apiVersion:") { return true }
+        guard let root = try? ComposeDocument.read(bytes, source).first else {
+            return names.contains { path.hasSuffix("/" + $0) } || has("services:")
+        }
+        return root["mesh"] == nil && root["apiVersion"] == nil && words.contains { root[$0] != nil }
+    }
+
+    // MARK: Surroundings
+
+    func readerContext(_ options: ComposeSelection) throws(FileNote) -> ComposeProject.ReaderContext {
+        let shell = ProcessEnvironment.environment()
+        var variables = shell
+        var missing: [FileNote] = []
+        let paths =
+            options.envFile.isEmpty ? [directory + "/.env"] : options.envFile.map(ComposeDirectory.whole)
+        for path in paths {
+            guard let text = try ComposeDirectory.text(path) else {
+                if options.envFile.isEmpty { continue }
+                throw FileNote(
+                    1, ConfigurationError("the file can't be read", fix: "check its name and permissions"),
+                    file: path)
+            }
+            do throws(FileNote) {
+                let found = try DotEnv.read(
+                    text, outer: { shell[$0] }, earlier: variables,
+                    missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
+                for variable in found where shell[variable.name] == nil {
+                    variables[variable.name] = variable.value ?? variables[variable.name]
+                }
+            } catch { throw FileNote(error.line, error.error, file: path) }
+        }
+        let chosen =
+            options.profile + (variables["COMPOSE_PROFILES"] ?? "").split(separator: ",").map(String.init)
+        var surroundings = ComposeProject.ReaderContext(
+            variables: variables, profiles: Set(chosen.map { $0.filter { $0 != " " } }),
+            name: options.projectName,
+            home: variables["HOME"] ?? "/", tree: ComposeDirectory.tree, read: ComposeDirectory.text)
+        surroundings.missing = missing
+        surroundings.decryption = SOPSFile.decryption(of:)
+        return surroundings
+    }
+
+    private static func tree(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
+        do {
+            // One more byte tells a file that is too long.
+            let bytes = try FileContent.read(source.path, atMost: Limits.composeFileBytesMaximum + 1)
+            return try ComposeDocument.read(try SOPSFile.plain(bytes, at: source.path), source)
+        } catch let note as FileNote {
+            throw note
+        } catch let failure as CommandError {
+            throw FileNote(1, ConfigurationError(failure.what, fix: failure.fix), file: source.path)
+        } catch {
+            throw FileNote(1, ConfigurationError("\(error)", fix: "correct the file"), file: source.path)
+        }
+    }
+
+    /// The text of a file of variables; nil where there is none.
+    static func text(_ path: String) throws(FileNote) -> String? {
+        guard FileStatus(path)?.isDirectory == false else { return nil }
+        let bytes: [UInt8]
+        do throws(CommandError) {
+            bytes = try SOPSFile.variables(
+                try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
+        } catch {
+            throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)
+        }
+        do throws(ConfigurationProblem) {
+            return try SavedText.text(bytes, atMost: Limits.composeFileBytesMaximum)
+        } catch {
+            throw FileNote(error.line, error.error, file: path)
+        }
+    }
+
+    private static func whole(_ path: String) -> String {
+        guard !path.hasPrefix("/"), let current = getcwd(nil, 0) else { return path }
+        defer { free(current) }
+        return String(cString: current) + "/" + path
+    }
+}

@@ -1,0 +1,139 @@
+// What a spec says of places and of what a host must have, from its config.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package enum AppliedPlacement {
+    /// - Parameter host: the only one that may run them; nil for those that their files permit.
+    package static func complete(_ workloads: [AppliedWorkload], on host: String?) throws -> [AppliedWorkload]
+    {
+        guard host.map(WorkloadName.isLabel) != false else {
+            throw CommandError("\(host ?? "") isn't a host's name", fix: "see mesh hosts", exitCode: 2)
+        }
+        return try workloads.map { applied in
+            var workload = applied
+            let configuration = workload.configuration
+            try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.spec.source)
+            // Its state is where it runs, and one that begins elsewhere would have yet to hear of it.
+            if configuration.hasState { workload.spec.placement.endsFirst = true }
+            if let host {
+                workload.spec.placement.conditions.append(
+                    PlacementSettings.Condition(label: "host", value: host, isWanted: true))
+            }
+            workload.spec.volumes = configuration.namedVolumes()
+            if configuration.image.name.isEmpty {
+                workload.spec.programs =
+                    ([configuration.command] + configuration.programs.filter { !$0.hasImage }.map(\.command))
+                    .compactMap(\.first)
+            }
+            return workload
+        }
+    }
+
+    /// The workloads that orders of a scope name for it: itself, and the one that opens its published ports.
+    ///
+    /// - Parameter former: the spec that holds so far.
+    static func parts(
+        of workload: AppliedWorkload, after former: WorkloadSpec? = nil, in scope: OrderScope,
+        _ paths: MeshPaths
+    ) -> [AppliedWorkload] {
+        PortPublishing(scope: scope, paths: paths)
+            .split(scope == .host ? withOwnFiles(workload, paths) : carrying(workload, paths), after: former)
+    }
+
+    /// Secrets and configs that mesh has written stand in the spec, so that a version that comes back has its own again.
+    /// Only root can write them again with another owner.
+    private static func withOwnFiles(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
+        var workload = applied
+        var room = carriedBytesMaximum / 16
+        for kept in applied.compose?.files ?? [] where geteuid() == 0 || kept.owner ?? "0:0" == "0:0" {
+            let location = paths.volumeDirectory(kept.name, of: applied.spec.workload.namespace)
+            if let file = file(location, as: kept.name, &room) { workload.spec.files.append(file) }
+        }
+        return workload
+    }
+
+    /// Generated volumes and read-only files come along, where they are small. Other paths have to be on the host. A named volume
+    /// with data never travels in an order, also if this workload only reads it.
+    private static func carrying(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
+        var workload = applied
+        workload.spec.paths += workload.configuration.devices.map(\.onHost)
+        guard !workload.configuration.images.isEmpty else { return workload }
+        workload.spec.orderImages()
+        var room = carriedBytesMaximum
+        let generated = applied.generatedVolumes
+        carry(&workload.configuration.image.volumes, generated, of: &workload.spec, paths, &room)
+        for index in workload.configuration.programs.indices {
+            carry(
+                &workload.configuration.programs[index].image.volumes, generated, of: &workload.spec, paths,
+                &room)
+        }
+        // Only relative paths are seen from there.
+        if !workload.configuration.images.flatMap(\.volumes).contains(where: { volume in
+            if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }
+        }) {
+            workload.spec.directory = "/"
+        }
+        return workload
+    }
+
+    private static func carry(
+        _ volumes: inout [Volume], _ generated: Set<String>?, of spec: inout WorkloadSpec, _ paths: MeshPaths,
+        _ room: inout Int
+    ) {
+        let namespace = spec.workload.namespace
+        for (index, volume) in volumes.enumerated() {
+            switch volume.source {
+            case .memory: continue
+            case .named(let name):
+                var left = room
+                guard volume.isReadOnly, generated?.contains(name) != false,
+                    let found = files(paths.volumeDirectory(name, of: namespace), as: name, &left),
+                    GeneratedVolume.isOne(name, with: found)
+                else { continue }
+                room = left
+                spec.files += found.filter { !spec.files.contains($0) }
+                spec.volumes.removeAll { $0 == "\(namespace)/\(name)" }
+            case .path(let path):
+                let whole = path.hasPrefix("/") ? path : "\(spec.directory)/\(path)"
+                let name = GeneratedVolume.name(ofFile: whole)
+                // What the program may change is changed where it lies.
+                guard volume.isReadOnly, let file = file(whole, as: name, &room) else {
+                    spec.paths.append(whole)
+                    continue
+                }
+                volumes[index].source = .named(name)
+                spec.files.append(file)
+            }
+        }
+    }
+
+    private static let carriedBytesMaximum = 1 << 20
+
+    /// A file, or all of a directory; nil where there is no room for them.
+    private static func files(_ path: String, as name: String, _ room: inout Int) -> [CarriedFile]? {
+        guard FileStatus(path)?.isDirectory == true else { return file(path, as: name, &room).map { [$0] } }
+        var found: [CarriedFile] = []
+        for entry in entries(of: path) {
+            guard let files = files("\(path)/\(entry)", as: "\(name)/\(entry)", &room) else { return nil }
+            found += files
+        }
+        return found.isEmpty ? nil : found
+    }
+
+    private static func file(_ path: String, as name: String, _ room: inout Int) -> CarriedFile? {
+        var status = stat()
+        guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size <= room,
+            let content = try? FileContent.read(path, atMost: room)
+        else { return nil }
+        room -= content.count
+        return CarriedFile(
+            name: name, mode: status.st_mode & 0o777, user: status.st_uid, group: status.st_gid,
+            content: content)
+    }
+}

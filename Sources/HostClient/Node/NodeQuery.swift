@@ -1,0 +1,66 @@
+// One question to mesh-node, over its topics socket.
+
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package struct NodeQuery: ~Copyable {
+    package enum Reading: Equatable {
+        case message(NodeMessage)
+        /// The node has closed: it has ended.
+        case end
+        case silence
+        case malformed
+    }
+
+    private let connection: FrameConnection
+
+    /// Nil where no node runs.
+    package init?(_ paths: MeshPaths) throws(CommandError) {
+        guard
+            let connection = try FrameConnection(
+                paths.topicsSocket, of: "node", frameBytesMaximum: Limits.nodeFrameBytesMaximum)
+        else { return nil }
+        self.connection = connection
+    }
+
+    /// Sends a message; a node that has gone meanwhile shows in the reading that follows.
+    package func send(_ message: ClientMessage) { connection.send(message.encoded()) }
+
+    /// The next message, within `seconds`.
+    package func receive(within seconds: Int) -> Reading {
+        switch connection.receive(within: seconds) {
+        case .frame(let body): (try? NodeMessage(canonical: body)).map { .message($0) } ?? .malformed
+        case .end: .end
+        case .silence: .silence
+        case .malformed: .malformed
+        }
+    }
+
+    package static func hosts(_ paths: MeshPaths) throws(CommandError) -> [KnownHost] {
+        guard let client = try NodeQuery(paths) else {
+            throw CommandError("no node runs here", fix: "see mesh node status")
+        }
+        client.send(.hosts)
+        while true {
+            switch client.receive(within: 5) {
+            case .message(.hosts(let hosts)): return hosts
+            case .message: continue
+            case .end, .silence, .malformed:
+                throw CommandError(
+                    "the node doesn't answer, or is of an older version",
+                    fix: "end it (mesh node stop), and try again")
+            }
+        }
+    }
+}
+
+extension KnownHosts {
+    /// As this host's node has written them, by their names.
+    package static func saved(_ paths: MeshPaths) -> [String: KnownHost] {
+        let bytes = try? FileContent.read(paths.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
+        return bytes.flatMap { try? KnownHosts(canonical: $0) }?.hosts ?? [:]
+    }
+}

@@ -1,0 +1,63 @@
+// What starts mesh-runner after a reboot: its systemd unit, where it is enabled.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import SystemIO
+
+package struct StartAtBoot {
+    private let unit = ServiceUnit("mesh-runner.service")
+
+    package init() {}
+
+    /// What is to be done for the workloads to come back; nil where nothing is.
+    package var advice: String? {
+        // A runner of other directories is somebody's trial.
+        guard !hasOwnDirectories else { return nil }
+        guard access("/run/systemd/system", F_OK) == 0 else {
+            return "they come back after a reboot where this host's start runs: mesh-runner --detach"
+        }
+        guard unit.isInstalled else {
+            return "they don't come back after a reboot, since the unit \(unit.name) isn't installed; "
+                + "install mesh by make install"
+        }
+        if unit.isRoot {
+            return isEnabled ? nil : "for them to come back after a reboot: systemctl enable mesh-runner"
+        }
+        if isEnabled, unit.lingers { return nil }
+        return
+            "for them to come back after a reboot: loginctl enable-linger && systemctl --user enable mesh-runner"
+    }
+
+    /// Has the runner started after each reboot, as far as this user may.
+    ///
+    /// - Returns: what is left to be typed; nil where nothing is.
+    package func enable() -> String? {
+        guard !hasOwnDirectories, unit.isInstalled, access("/run/systemd/system", F_OK) == 0, !isEnabled
+        else {
+            return advice
+        }
+        return unit.control(["--quiet", "add-wants", "default.target", unit.name])
+            && (unit.isRoot || unit.lingers) ? nil : advice
+    }
+
+    /// Starts the unit, where it is the one that will start after the next reboot, too.
+    func startUnit() -> Bool {
+        !hasOwnDirectories && unit.isInstalled && isEnabled && (unit.isRoot || unit.lingers)
+            && unit.control(["start", unit.name])
+    }
+
+    private var hasOwnDirectories: Bool {
+        ["MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR"].contains { (name: String) in
+            getenv(name) != nil
+        }
+    }
+
+    /// By the links that `systemctl enable` makes.
+    private var isEnabled: Bool {
+        let directories =
+            unit.isRoot
+            ? ["/etc/systemd/system"] : ["\(unit.home)/.config/systemd/user", "/etc/systemd/user"]
+        return directories.contains { access("\($0)/default.target.wants/\(unit.name)", F_OK) == 0 }
+    }
+}

@@ -1,0 +1,160 @@
+// What the hosts of the domain are to run, and none runs now: since its data lies on a host that is gone, or since it must
+// never run twice. It stays listed until somebody decides.
+
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+package struct PendingWorkload {
+    package let workload: WorkloadName
+    /// Its only host; empty where any may have it.
+    package let home: String
+    /// `its data is on d, which doesn't answer, and was last in use 12m05s ago`
+    package let reason: String
+    /// What to do, each with the command for it.
+    package let advice: [String]
+
+    package var text: String {
+        Table.visible("\(workload) waits: \(reason)") + "\n"
+            + advice.map { "  " + Table.visible($0) + "\n" }.joined()
+    }
+
+    package var json: JSON {
+        .object([
+            "workload": .text(workload.description), "host": home.isEmpty ? .null : .text(home),
+            "reason": .text(reason), "advice": .list(advice.map { .text($0) }),
+        ])
+    }
+
+    /// - Parameter name: nil for all.
+    package static func all(_ hosts: DomainHosts, of name: WorkloadName? = nil) throws(CommandError)
+        -> [PendingWorkload]
+    {
+        let list = try hosts.placed()
+        let known = try hosts.all()
+        // Who hears nobody knows nothing of what runs.
+        guard list.isHeard, !known.isEmpty else { return [] }
+        let claims = known.flatMap { host in
+            host.hostStatus.assignments.filter { host.isAlive || $0.value.standing == .completed }.keys
+        }
+        let running = Set(claims.map(\.workload))
+        var waiting: [PendingWorkload] = []
+        for work in list.works
+        where work.isWanted && !running.contains(work.workload)
+            && !IdentityPattern.meshOwn.matches(work.workload)
+            && (name == nil || work.workload == name)
+        {
+            waiting.append(try PendingWorkload(work, known, list, hosts))
+        }
+        return try waiting
+            + withoutLease(hosts).filter {
+                running.contains($0.workload) && (name ?? $0.workload) == $0.workload
+            }
+    }
+
+    /// Services whose home answers, and keeps them stopped since too few voters do.
+    static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
+        let list = try hosts.placed()
+        let works = list.works.filter { $0.isWanted && $0.placement.data.lease != nil }
+        guard !works.isEmpty else { return [] }
+        let known = try hosts.all()
+        return works.compactMap { work in
+            guard known.contains(where: { $0.hostStatus.host == work.home && $0.isAlive }),
+                let lease = list.lease(of: work.workload, known), lease.verdict == .noMajority,
+                case let silent = lease.voters.hosts.filter({ voter in
+                    known.contains { $0.hostStatus.host == voter && !$0.isAlive }
+                }),
+                let first = silent.first
+            else { return nil }
+            return PendingWorkload(
+                work,
+                reason:
+                    "\(work.home) has no lease, since too few of its voters answer: not \(silent.joined(separator: ", "))",
+                advice: [
+                    "it goes on once they are back, here or on the host that has taken over",
+                    "if they are off, say so of each, and it goes on without them: mesh hosts drain \(first) --off",
+                ])
+        }
+    }
+
+    private init(_ work: PlacedList.Work, reason: String, advice: [String]) {
+        workload = work.workload
+        home = work.home
+        self.reason = reason
+        self.advice = advice
+    }
+
+    private init(
+        _ work: PlacedList.Work, _ known: [DomainHosts.Host], _ list: PlacedList, _ hosts: DomainHosts
+    ) throws(CommandError) {
+        workload = work.workload
+        home = work.home
+        let host = known.first { $0.hostStatus.host == work.home }
+        guard !work.home.isEmpty, host?.isAlive != true else {
+            let says = try hosts.opinions(of: work.workload).filter {
+                work.home.isEmpty || $0.host == work.home
+            }
+            reason =
+                says.isEmpty
+                ? "no host may have it" : says.map { "\($0.host) \($0.says)" }.joined(separator: "; ")
+            advice = []
+            return
+        }
+        let gone = host == nil ? "is off" : "doesn't answer"
+        let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
+        let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
+        guard !work.volumes.isEmpty else {
+            reason = "it must never run twice, and was to run on \(work.home), which \(gone)"
+            advice = ["if \(work.home) is permanently off, this starts it elsewhere: \(command)"]
+            return
+        }
+        let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
+        let copies = try hosts.copies(of: group?.volumes ?? work.volumes, home: work.home, list)
+        let own = copies.all.first { $0.host == work.home }
+        reason =
+            "its data is on \(work.home), which \(gone)"
+            + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
+        let startAtBoot =
+            host == nil ? "mesh hosts uncordon \(work.home) has it go on there" : "it goes on there"
+        var takeover: [String] = []
+        if let group, let report = try TakeoverReport(group, hosts) {
+            takeover = [report.isReady ? "another host takes over within seconds" : report.line]
+        }
+        advice =
+            takeover
+            + PendingWorkload.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
+    }
+
+    /// How it can begin without that host.
+    private static func ways(
+        _ work: PlacedList.Work, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
+        _ startAtBoot: String
+    ) -> [String] {
+        guard let copy = copies.living(but: work.home) else {
+            return [
+                "once \(work.home) is back, \(startAtBoot)",
+                "from a backup: mesh volume restore\(work.placement.data.backup == nil ? "" : " --backup \(work.volumes[0])") on another host,"
+                    + " and then \(command)",
+                "with an empty volume: \(command) --empty \(work.workload)",
+            ]
+        }
+        if copies.successor(of: work.home, isCopied: isCopied) == copy {
+            guard copy.held != nil else {
+                return ["\(copy.host) has a newer copy; to start it there: \(command)"]
+            }
+            return [
+                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.home) is off, this starts it there,"
+                    + " without what was written since: \(command)",
+                "if \(work.home) is permanently lost, this does the same and ends its rights: mesh hosts remove \(work.home)",
+            ]
+        }
+        let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
+            ["\($0.host), which doesn't answer, has a copy that \(copies.wording(of: $0))"]
+        }
+        return (newer ?? []) + [
+            "\(copy.host) has an older copy, which \(copies.wording(of: copy)); to start it there, without all that was"
+                + " written since: \(command) --accept-age \(copies.typedAge(of: copy)) \(work.workload)"
+        ]
+    }
+}

@@ -1,0 +1,20 @@
+/// Why a command failed: what, with which value, and what to do.
+package struct CommandError: Error, Equatable {
+    package let what: String
+    package let fix: String
+    package let exitCode: Int32
+
+    package init(_ what: String, fix: String, exitCode: Int32 = 1) {
+        self.what = what
+        self.fix = fix
+        self.exitCode = exitCode
+    }
+
+    package init(_ error: any Error) {
+        self = error as? CommandError ?? CommandError("\(error)", fix: "try again")
+    }
+}
+
+extension CommandError: CustomStringConvertible {
+    package var description: String { Table.visible("\(what); \(fix)") }
+}

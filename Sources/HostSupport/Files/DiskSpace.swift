@@ -1,0 +1,32 @@
+import Glibc
+import SystemIO
+
+/// Snapshots never take the last room of a disk, which a database may need.
+package enum DiskSpace {
+    /// Fails unless so many bytes fit, and a twentieth of the disk or 1 GiB stays free.
+    package static func need(_ bytes: Int, at directory: String) throws {
+        var disk = statvfs()
+        guard statvfs(directory, &disk) == 0 else { throw failure(directory) }
+        let free = Int(disk.f_bavail) * Int(disk.f_frsize)
+        let spare = min(1 << 30, Int(disk.f_blocks) * Int(disk.f_frsize) / 20)
+        guard bytes > 0, free - bytes < spare else { return }
+        throw CommandError(
+            "the disk has \(Amount.bytes(free)) free, and \(Amount.bytes(bytes + spare)) are needed",
+            fix: "make room at \(directory)")
+    }
+
+    /// For the error in errno.
+    package static func failure(_ path: String, code: Int32 = errno) -> CommandError {
+        CommandError("\(path) can't be written: \(errorText(code))", fix: "check the room on its disk")
+    }
+
+    /// Waits until everything that was written to the disk of this directory is on it.
+    package static func sync(_ directory: String) throws {
+        guard Durable.syncDisk(of: directory) else { throw failure(directory) }
+    }
+
+    /// Waits until one file or directory is on the disk.
+    package static func syncOne(_ path: String) throws {
+        guard Durable.sync(path) else { throw failure(path) }
+    }
+}

@@ -1,0 +1,77 @@
+// Which mesh the command speaks of: the caller's own, or the one whose directories are named.
+
+import Glibc
+import SystemIO
+import Workloads
+
+extension MeshPaths {
+    /// The directories of the user who runs this process.
+    package static func current() -> MeshPaths {
+        let userID = geteuid()
+        var paths = MeshPaths(
+            userID: userID, home: home(of: userID), environment: variable,
+            isUsable: { Directory.isPrivate($0, owner: userID) })
+        paths.findDomain()
+        return paths
+    }
+
+    /// The host's, where these directories lead to the node of all users.
+    mutating func findDomain() {
+        if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
+            domain = MeshPaths.systemDomain
+        }
+    }
+
+    private static func variable(_ name: String) -> String? {
+        getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    /// $HOME where it is the user's own, else what the user database says.
+    private static func home(of userID: UInt32) -> String? {
+        if let home = variable("HOME"), FileStatus(home)?.owner == userID { return home }
+        guard let entry = getpwuid(userID), let directory = entry.pointee.pw_dir else { return nil }
+        let home = String(cString: directory)
+        return FileStatus(home)?.owner == userID ? home : nil
+    }
+
+}
+
+/// What stat(2) says of a path.
+package struct FileStatus {
+    package let owner: UInt32
+    package let size: Int
+    package let modified: Int
+    private let mode: mode_t
+
+    /// Nil where it can't be asked for, mostly because there is no such path.
+    package init?(_ path: String, followsLink: Bool = true) {
+        var status = stat()
+        guard (followsLink ? stat(path, &status) : lstat(path, &status)) == 0 else { return nil }
+        owner = status.st_uid
+        size = Int(status.st_size)
+        modified = Int(status.st_mtim.tv_sec)
+        mode = status.st_mode
+    }
+
+    package var permissions: UInt32 { mode & 0o7777 }
+    package var isDirectory: Bool { mode & S_IFMT == S_IFDIR }
+    package var isLink: Bool { mode & S_IFMT == S_IFLNK }
+    package var isCharacterDevice: Bool { mode & S_IFMT == S_IFCHR }
+}
+
+/// The names in a directory, sorted; empty where it can't be read.
+package func entries(of directory: String) -> [String] { FileBytes.names(in: directory) }
+
+/// As the kernel has it; empty where it has none.
+package func ownHostName() -> String {
+    var name = [UInt8](repeating: 0, count: 256)
+    guard gethostname(&name, name.count - 1) == 0 else { return "" }
+    return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
+}
+
+package enum MeshEnvironment {
+    /// Whether this process runs behind a sidecar: its resolver is the mesh's.
+    package static var isInsideWorkload: Bool {
+        WorkloadResolver.isNamed(in: (try? FileContent.read("/etc/resolv.conf", atMost: 1 << 16)) ?? [])
+    }
+}

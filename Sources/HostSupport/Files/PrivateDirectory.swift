@@ -1,0 +1,43 @@
+// Directories of the state directory that hold files of images and volumes. Set-uid programs may be among these, and anybody's
+// data is: whatever the umask is, nobody but their owner gets in.
+
+import Glibc
+import SystemIO
+import Workloads
+
+package enum PrivateDirectory {
+    /// Makes a directory of the state directory, and those above it. The state directory itself may be one that others pass through.
+    package static func make(_ directory: String, in paths: MeshPaths) throws(CommandError) {
+        try makeMissing(paths.state)
+        try check(paths.state)
+        var path = paths.state
+        for part in directory.dropFirst(paths.state.count).split(separator: "/") {
+            path += "/\(part)"
+            try makeMissing(path)
+            try check(path)
+            guard chmod(path, 0o700) < 0 else { continue }
+            throw WriteFailure.unwritable(path)
+        }
+    }
+
+    private static func makeMissing(_ path: String) throws(CommandError) {
+        do { try Directory.make(path, parentMode: 0o755) } catch {
+            throw WriteFailure.unwritable(error.path, code: error.code)
+        }
+    }
+
+    private static func check(_ path: String) throws(CommandError) {
+        let owner = geteuid()
+        guard let status = FileStatus(path), status.isDirectory else {
+            throw CommandError("\(path) is no directory", fix: "remove it, or name another by MESH_STATE_DIR")
+        }
+        guard status.owner == owner else {
+            throw CommandError(
+                "the directory \(path) is user \(status.owner)'s, and not user \(owner)'s",
+                fix: "run this as its owner, or name another by MESH_STATE_DIR")
+        }
+        guard status.permissions & 0o022 == 0 else {
+            throw CommandError("others may write to the directory \(path)", fix: "chmod go-w \(path)")
+        }
+    }
+}

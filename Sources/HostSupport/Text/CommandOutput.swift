@@ -1,0 +1,14 @@
+/// What a command says, and how it ends.
+package struct CommandOutput: Equatable {
+    /// For standard output, with its last newline.
+    package var text: String
+    package var exitCode: Int32
+    /// For standard error.
+    package var warning: String
+
+    package init(text: String, exitCode: Int32 = 0, warning: String = "") {
+        self.text = text
+        self.exitCode = exitCode
+        self.warning = warning
+    }
+}

@@ -1,0 +1,104 @@
+// What skopeo and umoci complain of, in words that say what to do.
+
+import Glibc
+import HostSupport
+
+package enum ImageToolErrors {
+    static func failure(_ said: String, _ source: ImageSource) -> CommandError {
+        // Names and addresses may hold any word, such as "x509" or "404".
+        let lower = said.lowercased().split(separator: " ")
+            .filter { word in source.registry.map { !word.contains($0.lowercased()) } ?? true }
+            .filter { !$0.contains("://") }.joined(separator: " ")
+        let registry = source.registry ?? "it"
+        func has(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
+        if has("no space left", "disk quota exceeded") { return WriteFailure.full(source.title) }
+        if has("no image found in manifest list", "no image found in image index") {
+            return CommandError(
+                "there is no \(source.title) for this host's processor",
+                fix: "choose another tag, or an image that was built for it")
+        }
+        if has("toomanyrequests", "too many requests") {
+            return CommandError(
+                "\(registry) gives out no more images for now", fix: "wait, or log in: --login USER")
+        }
+        if has("unauthorized", "authentication required", "denied"), source.loginFile != nil {
+            return CommandError(
+                "\(registry) doesn't take that user and password for \(source.title)",
+                fix: "try again, and check the image's name")
+        }
+        if has("unauthorized", "authentication required", "denied", "invalid username/password") {
+            return CommandError(
+                "\(registry) doesn't give out \(source.title) to just anybody, or it isn't there",
+                fix:
+                    "check its name; to log in: mesh image pull --login USER \(source.title), or skopeo login \(registry)"
+            )
+        }
+        if has("manifest unknown", "name unknown", "not found", " 404 ", " 404,") {
+            return CommandError("\(registry) has no \(source.title)", fix: "check its name and tag")
+        }
+        if has("no such host", "server misbehaving", "temporary failure in name resolution") {
+            return CommandError(
+                "the registry \(registry) isn't known", fix: "check its name, and this host's DNS")
+        }
+        if has("server gave http response to https client") {
+            return CommandError(
+                "\(registry) speaks http, which is for registries of this host alone",
+                fix: "give it a certificate, or put it into /etc/containers/registries.conf as insecure")
+        }
+        if has("x509") {
+            return CommandError(
+                "the certificate of \(registry) can't be verified: \(lastOutput(said))",
+                fix: "put its authority's into /etc/containers/certs.d/\(registry)/ca.crt")
+        }
+        if has(
+            "connection refused", "i/o timeout", "no route to host", "network is unreachable",
+            "unexpected eof",
+            "connection reset", "deadline exceeded")
+        {
+            return CommandError(
+                "\(registry) can't be reached, or broke off: \(lastOutput(said))",
+                fix: "try again: the download resumes")
+        }
+        return CommandError("\(source.title) can't be pulled: \(lastOutput(said))", fix: "check its name")
+    }
+
+    /// The last message of a log in the form of `time=… level=… msg="…"`, or the last line.
+    package static func lastOutput(_ said: String) -> String {
+        // tar has said before that what was wrong.
+        let lines = said.split(separator: "\n").filter { !$0.hasSuffix("due to previous errors") }
+        guard let line = lines.last.map(String.init) else {
+            return "no reason was given"
+        }
+        guard let start = line.range(of: "msg=\"") else { return line.trimmingSpace }
+        var text = String(line[start.upperBound...])
+        if text.hasSuffix("\"") { text.removeLast() }
+        // Each caller has put its own words before the cause.
+        let parts = text.split(separator: "\\").joined().components(separatedBy: ": ")
+        return parts.suffix(2).joined(separator: ": ")
+    }
+}
+
+extension String {
+    fileprivate func components(separatedBy separator: String) -> [String] {
+        var parts = [String]()
+        var rest = self
+        while let place = rest.range(of: separator) {
+            parts.append(String(rest[..<place.lowerBound]))
+            rest = String(rest[place.upperBound...])
+        }
+        return parts + [rest]
+    }
+
+    fileprivate func range(of part: String) -> Range<String.Index>? {
+        var start = startIndex
+        while start < endIndex {
+            if self[start...].hasPrefix(part) { return start..<index(start, offsetBy: part.count) }
+            start = index(after: start)
+        }
+        return nil
+    }
+
+    fileprivate var trimmingSpace: String {
+        String(drop { $0 == " " || $0 == "\t" || $0 == "•" })
+    }
+}

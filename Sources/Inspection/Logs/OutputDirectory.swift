@@ -1,0 +1,86 @@
+// Where the output of workloads is kept: `logs/NAMESPACE/NAME/0`, `1`, …, one for each instance that ran beside others.
+
+import Glibc
+import HostSupport
+import Workloads
+
+package struct OutputDirectory {
+    let path: String
+    /// `namespace/name`.
+    package let workload: String
+
+    /// Of a workload that has several.
+    package var program: String? {
+        let name = path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...]
+        return name.firstIndex(of: ".").map { String(name[name.index(after: $0)...]) }
+    }
+
+    /// Every directory of this user's; root's command sees those of users whom root's launcher served, too.
+    package static func all(in paths: MeshPaths) -> [OutputDirectory] {
+        var states = [paths.state]
+        if geteuid() == 0 { states += entries(of: paths.state + "/user").map { "\(paths.state)/user/\($0)" } }
+        return states.flatMap { state -> [OutputDirectory] in
+            let root = state + "/logs"
+            return entries(of: root).flatMap { namespace in
+                entries(of: "\(root)/\(namespace)").flatMap { name in
+                    entries(of: "\(root)/\(namespace)/\(name)").map { number in
+                        OutputDirectory(
+                            path: "\(root)/\(namespace)/\(name)/\(number)", workload: "\(namespace)/\(name)")
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether a launcher writes there now.
+    var isWritten: Bool { writer != nil }
+
+    /// That launcher.
+    var writer: pid_t? {
+        let lock = open(path + "/" + MeshPaths.outputLockName, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
+        guard lock >= 0 else { return nil }
+        defer { close(lock) }
+        // Asks whether a lock for reading could be had, without taking it.
+        var asked = flock()
+        asked.l_type = Int16(F_RDLCK)
+        asked.l_whence = Int16(SEEK_SET)
+        return fcntl(lock, F_GETLK, &asked) == 0 && asked.l_type != Int16(F_UNLCK) ? asked.l_pid : nil
+    }
+
+    /// Its files, the oldest first, open for reading. One that is renamed meanwhile is there once, and none is missing.
+    func files() -> [OutputFile] {
+        var files: [OutputFile] = []
+        var number = 0
+        while case let name = path + "/" + MeshPaths.outputName + (number == 0 ? "" : ".\(number)"),
+            let file = OutputFile(name)
+        {
+            if !files.contains(where: { $0.identity == file.identity }) { files.append(file) }
+            number += 1
+        }
+        return files.reversed()
+    }
+}
+
+/// One file of a log, open for as long as somebody has this.
+final class OutputFile {
+    let descriptor: Int32
+    let identity: FileIdentity
+    /// Seconds since 1970.
+    let modified: Int
+
+    init?(_ path: String) {
+        // Another user's directory may hold anything: a link or a pipe is none of a log's.
+        descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
+        var status = stat()
+        guard let identity = FileIdentity(descriptor: descriptor), fstat(descriptor, &status) == 0,
+            status.st_mode & S_IFMT == S_IFREG
+        else {
+            if descriptor >= 0 { close(descriptor) }
+            return nil
+        }
+        self.identity = identity
+        modified = Int(status.st_mtim.tv_sec)
+    }
+
+    deinit { close(descriptor) }
+}

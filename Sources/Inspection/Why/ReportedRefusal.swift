@@ -1,0 +1,107 @@
+// One refusal in words: what was tried, why it wasn't to be, and what to do.
+
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package struct ReportedRefusal {
+    /// Whose sidecar told it: `namespace/name`.
+    let workload: String
+    let record: Flow
+    /// Of the newest one.
+    var time: String
+    package var count = 1
+    /// The callee's configuration, where it runs on this host or the domain keeps it.
+    @Boxed package var callee: WorkloadConfiguration?
+    /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
+    var isForeseen = false
+    /// Nil for this one.
+    var host: String?
+
+    var isOutbound: Bool { record.json["direction"].text == "outbound" }
+
+    /// What both ends' records say alike.
+    var ends: [String] {
+        ["src", "dst"].map { record.json[$0]["identity"].text ?? "" }
+            + [record.json["port"].integer.map(String.init) ?? "", rule]
+    }
+
+    package func name(_ end: String) -> WorkloadName? {
+        record.json[end]["identity"].text.flatMap { (try? SPIFFEIdentity(parsing: $0))?.workload }
+    }
+
+    /// `web.mesh:81`, `example.com` or an address.
+    package var tried: String {
+        if let tried = record.json["tried"].text { return tried }
+        guard let callee = name("dst") else { return record.json["dst"]["addr"].text ?? "?" }
+        let own = workload.split(separator: "/").first.map(String.init) ?? ""
+        return MeshNames.spell(callee, namespace: own) + ":\(record.json["port"].integer ?? 0)"
+    }
+
+    package var rule: String {
+        let rule = record.json["rule"].text ?? ""
+        // One that allows says nothing of why the flow failed afterwards.
+        guard record.verdict == "allow" || rule.isEmpty else { return rule }
+        return switch record.json["reason"].text ?? "" {
+        case "workload-refused": Remedy.down
+        case "unreachable": Remedy.notRunning
+        case "": "no reason is on record"
+        case let reason: reason
+        }
+    }
+
+    /// By the callee's configuration where that is known, else as the record has it; for an older record, as it would be today.
+    var fix: String? {
+        var refusal = Remedy.Refusal(
+            rule: rule, direction: isOutbound ? .outbound : .inbound, source: name("src"),
+            destination: name("dst"), address: record.json["dst"]["addr"].text ?? "",
+            port: UInt16(clamping: record.json["port"].integer ?? 0),
+            flowProtocol: record.json["protocol"].text.flatMap(FlowProtocol.init(named:)) ?? .tcp)
+        refusal.callee = callee
+        let recorded = record.json["fix"].text
+        let today = Remedy(refusal)?.description
+        return callee == nil ? recorded ?? today : today ?? recorded
+    }
+
+    package func text(at now: Int) -> String {
+        let age = WallClock.seconds(rfc3339: time).map { Amount.duration(seconds: max(0, now - $0)) + " ago" }
+        let often = count > 1 ? " (\(count) times)" : ""
+        let caller = name("src").map(\.description) ?? workload
+        let by = (isOutbound ? "" : ", by \(workload)") + (host.map { ", on \($0)" } ?? "")
+        let lines =
+            [
+                "\(age ?? time): \(caller) \(isForeseen ? "would be" : "was") refused \(tried)\(often)\(by): \(rule)"
+            ]
+            + (fix.map { ["    \($0)"] } ?? [])
+        return lines.map { Table.visible($0) + "\n" }.joined()
+    }
+
+    package var json: JSON {
+        .object([
+            "time": .text(time), "workload": .text(workload), "direction": record.json["direction"],
+            "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
+            "tried": .text(tried), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
+            "count": .number(count),
+        ]).from(host)
+    }
+}
+
+extension ReportedRefusal {
+    /// For `HostReports`.
+    var report: JSON {
+        .object([
+            "workload": .text(workload), "record": record.json, "foreseen": .bool(isForeseen),
+            "time": .text(time), "count": .number(count),
+        ])
+    }
+
+    package init(_ report: JSON, of host: String?) {
+        self.init(
+            workload: report["workload"].text ?? "", record: Flow(json: report["record"]),
+            time: report["time"].text ?? "",
+            count: report["count"].integer ?? 1, isForeseen: report["foreseen"].bool == true, host: host)
+    }
+}

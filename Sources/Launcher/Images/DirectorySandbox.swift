@@ -1,0 +1,48 @@
+// `mesh-launch --inside-ids --only FOLDER COMMAND …`: a program that unpacks what somebody else has packed. Whatever links
+// lie in that, the program can write to this one directory alone. With `--no-devices` before it, it makes none, either: a
+// user namespace allows none to ordinary users, and root is held to the same.
+
+import CLinuxShims
+import Glibc
+
+struct DirectorySandbox {
+    private var directory: SystemText?
+    private var makesDevices = true
+
+    /// Takes its words away from the beginning of a command.
+    init(taking words: inout [SystemText]) {
+        if words.first?.description == "--no-devices" {
+            makesDevices = false
+            words.removeFirst()
+        }
+        guard words.count > 1, words[0].description == "--only" else { return }
+        directory = words[1]
+        words.removeFirst(2)
+    }
+
+    /// For this process and what it executes.
+    func enter() throws(LaunchFailure) {
+        if !makesDevices {
+            // CAP_MKNOD
+            try checked(mesh_bound_capabilities(~(1 << 27)), "can't give up the right to make devices")
+        }
+        guard let directory else { return }
+        guard let real = realpath(directory.terminated, nil) else {
+            throw LaunchFailure("can't find \(directory): \(errorText(errno))", fix: "make it")
+        }
+        defer { free(real) }
+        let path = String(cString: real)
+        let needs = { (_: Int32) in
+            "files are unpacked where mount namespaces can be made: `mesh check` says more"
+        }
+        try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't make a mount namespace", fix: needs)
+        try MountSetup.isolate()
+        let own = try checked(mesh_open_tree(path, 1), "can't hold \(path)", fix: needs)
+        let root = try checked(
+            open("/", Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open the host's files")
+        try checked(mesh_make_read_only(root, 1), "can't make the host's files read-only", fix: needs)
+        try checked(mesh_move_mount(own, path), "can't lay \(path) over itself", fix: needs)
+        close(own)
+        close(root)
+    }
+}

@@ -1,0 +1,70 @@
+// `mesh-launch --inside-ids COMMAND …`: a program as root of a user namespace that has the caller's subordinate ids, for
+// files whose owners only exist there. `mesh image` and `mesh volume` unpack and remove by it. Without a command it says
+// how many ids there are.
+
+import CLinuxShims
+import Glibc
+import SystemIO
+
+enum UserNamespaceIDs {
+    static let subcommand = "--inside-ids"
+
+    static func run(_ given: [SystemText]) -> Never {
+        do throws(LaunchFailure) {
+            var words = given
+            let own = DirectorySandbox(taking: &words)
+            let account = Account.current()
+            let identity = try IdentityPlan.ofFiles(account)
+            guard !words.isEmpty else {
+                let count = identity.users.reduce(0) { $0 + UInt64($1.count) }
+                StandardStreams.write(Array("\(count)\n".utf8), to: 1)
+                exit(0)
+            }
+            // Root needs no other ids than it has.
+            if account.userID == 0 {
+                try own.enter()
+                execute(words)
+            }
+            try runInside(identity, words, own)
+        } catch {
+            StandardStreams.printError(error.description)
+            exit(error.exitCode)
+        }
+    }
+
+    private static func runInside(
+        _ identity: IdentityPlan, _ words: [SystemText], _ directory: DirectorySandbox
+    ) throws(LaunchFailure) -> Never {
+        let (own, childs) = try Packet.pair()
+        let child: pid_t = try Spawn.fork("a process", parentDeathSignal: SIGKILL) {
+            close(own)
+            guard mesh_unshare(Int32(MESH_NEW_USER)) == 0, Packet.send([1], to: childs),
+                case .packet = Packet.receive(from: childs)
+            else { _exit(ExitCode.ownFailure) }
+            close(childs)
+            do throws(LaunchFailure) { try directory.enter() } catch {
+                StandardStreams.printError(error.description)
+                _exit(ExitCode.ownFailure)
+            }
+            execute(words)
+        }
+        close(childs)
+        guard case .packet = Packet.receive(from: own) else {
+            throw LaunchFailure("can't make a user namespace", fix: "`mesh check` says more")
+        }
+        try identity.write(child)
+        Packet.send([1], to: own)
+        switch WaitStatus(raw: ChildProcess.wait(for: child)) {
+        case .exited(let code): exit(code)
+        case .killed(let signal): exit(128 + signal)
+        case .stopped, .continued: exit(ExitCode.ownFailure)
+        }
+    }
+
+    private static func execute(_ words: [SystemText]) -> Never {
+        _ = mesh_execute(
+            words[0].terminated, CStrings(words).pointers, CStrings(SystemText.environment()).pointers)
+        StandardStreams.printError("can't execute \(words[0]): \(errorText(errno))")
+        _exit(ExitCode.notFound)
+    }
+}

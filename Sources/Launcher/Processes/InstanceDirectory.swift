@@ -1,0 +1,126 @@
+// The directory of one run: made before anything else is started, filled once the plan is whole, and removed after
+// everything has ended.
+
+import Glibc
+import Primitives
+import SystemIO
+import Workloads
+
+struct InstanceDirectory {
+    static let launchName = "launch"
+    /// Where the files of an image are put together.
+    static let rootName = "root"
+    static let hostNameName = "hostname"
+
+    let path: String
+    /// Locked for as long as the launcher lives: an unlocked directory is a dead one's.
+    private let lock: Int32
+    /// Where the sidecar writes what isn't for the workload's terminal.
+    let log: Int32
+    let orders: OrderSocket
+
+    init(_ instance: InstanceID, in paths: MeshPaths) throws(LaunchFailure) {
+        path = paths.instanceDirectory(instance)
+        // Until the directory is locked, nobody may sweep.
+        let gate = try InstanceDirectory.gate(paths)
+        defer { close(gate) }
+        try checked(mkdir(path, 0o700), "can't make the directory \(path)") {
+            $0 == ENOSPC ? "make room on that disk" : ""
+        }
+        let launch = path + "/" + InstanceDirectory.launchName
+        lock = try checked(open(launch, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(launch)")
+        try checked(flock(lock, LOCK_EX | LOCK_NB), "can't lock \(launch)")
+        let logPath = path + "/" + MeshPaths.sidecarLogName
+        log = try checked(
+            open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600), "can't make \(logPath)")
+        orders = try OrderSocket(in: path)
+    }
+
+    /// With what workload and sidecar read.
+    func fill(_ plan: LaunchPlan) throws(LaunchFailure) {
+        let content = InstanceDirectory.launchRecord(plan)
+        try checked(
+            write(lock, content, content.count), "can't write \(path)/\(InstanceDirectory.launchName)")
+        try checked(
+            FileBytes.overwrite(path + "/" + MeshPaths.configurationName, with: plan.configuration.encoded()))
+        if plan.flags != LaunchFlags() {
+            let flags = plan.flags.encoded(of: plan.configuration.workload)
+            try checked(FileBytes.overwrite(path + "/" + MeshPaths.flagsName, with: flags))
+        }
+        try checked(
+            FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.file))
+        try checked(
+            FileBytes.overwrite(
+                path + "/resolv.conf", with: InstanceDirectory.resolver(plan.ownAddress.ranges.own),
+                mode: 0o644)
+        )
+        let hosts = NameFiles.hosts(
+            plan.configuration.workload, own: plan.ownAddress.v4,
+            host: plan.image?.hostName ?? InstanceDirectory.hostName(),
+            file: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
+            hasState: plan.configuration.hasState, known: plan.configuration.names,
+            callsOwnInstances: plan.configuration.callsOwnInstances)
+        try checked(FileBytes.overwrite(path + "/hosts", with: Array(hosts.utf8), mode: 0o644))
+        for memory in plan.sharedMemory {
+            try checked(mkdir(memory.path, 0o700), "can't make the directory \(memory.path)")
+        }
+        if let image = plan.image {
+            try checked(
+                FileBytes.overwrite(
+                    "\(path)/\(InstanceDirectory.hostNameName)", with: Array("\(image.hostName)\n".utf8),
+                    mode: 0o644))
+            try checked(
+                mkdir("\(path)/\(InstanceDirectory.rootName)", 0o700), "can't make a directory in \(path)")
+        }
+    }
+
+    /// A lock that is held while a directory is made, and while dead ones are looked for.
+    private static func gate(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
+        let gate = try checked(
+            open(paths.instancesDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC),
+            "can't open \(paths.instancesDirectory)")
+        try checked(flock(gate, LOCK_EX), "can't lock \(paths.instancesDirectory)")
+        return gate
+    }
+
+    /// Who runs here: `[process id, command's base name, start in milliseconds since 1970, what the launcher
+    /// speaks]`.
+    private static func launchRecord(_ plan: LaunchPlan) -> [UInt8] {
+        let name = plan.command[0].description.split(separator: "/").last.map { String($0) } ?? ""
+        return CBOR.array([
+            .unsigned(UInt64(getpid())), .text(name),
+            .unsigned(UInt64(WallTime.current().milliseconds)),
+            .unsigned(LaunchProtocolLevel.own),
+        ]).encoded()
+    }
+
+    private static func resolver(_ range: MeshRange) -> [UInt8] {
+        Array(NameFiles.resolver(host: FileBytes.read("/etc/resolv.conf") ?? [], range: range).utf8)
+    }
+
+    private static func hostName() -> String {
+        var name = [CChar](repeating: 0, count: 256)
+        guard gethostname(&name, name.count - 1) == 0 else { return "" }
+        return String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    }
+
+    /// The end of the sidecar's log, for an error that would otherwise vanish with the directory.
+    func logTail() -> String {
+        guard let text = FileBytes.text(path + "/" + MeshPaths.sidecarLogName) else { return "" }
+        return text.split(separator: "\n").suffix(5).map { "\n  \($0)" }.joined()
+    }
+
+    func remove() { _ = try? removeTree(path) }
+
+    /// Removes the directories that launchers left that were killed.
+    static func sweep(_ paths: MeshPaths) {
+        guard let gate = try? gate(paths) else { return }
+        defer { close(gate) }
+        for name in FileBytes.names(in: paths.instancesDirectory) {
+            let directory = paths.instancesDirectory + "/" + name
+            let launch = open(directory + "/" + launchName, O_RDONLY | O_CLOEXEC)
+            defer { if launch >= 0 { close(launch) } }
+            if launch < 0 || flock(launch, LOCK_EX | LOCK_NB) == 0 { _ = try? removeTree(directory) }
+        }
+    }
+}

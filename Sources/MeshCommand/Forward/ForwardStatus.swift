@@ -1,0 +1,110 @@
+// How the sidecar of `mesh forward` sees its callees: whether they are there and take it, and what they refused since.
+
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import SidecarProtocol
+import Workloads
+
+struct ForwardStatus {
+    let instance: Instance
+    private let own: WorkloadName
+    private let paths: MeshPaths
+    /// How often each refusal has been told.
+    private var told: [String: Int] = [:]
+
+    /// - Parameter launcher: the process of the launch that is meant.
+    init(_ own: WorkloadName, launcher: Int32, in paths: MeshPaths) throws(CommandError) {
+        guard
+            let instance = try Instance.all(in: paths).first(where: {
+                $0.report["launcher_pid"].integer == Int(launcher)
+            })
+        else {
+            throw CommandError("the sidecar of this command doesn't answer", fix: "see mesh check")
+        }
+        self.instance = instance
+        self.own = own
+        self.paths = paths
+    }
+
+    /// Refuses ports that can't be had now. No flow is opened for it.
+    func check(_ ports: [ForwardedPort]) throws(CommandError) {
+        if let reason = reason(ports) { throw reason }
+    }
+
+    /// Why one of them can't be had now; nil where all can.
+    func reason(_ ports: [ForwardedPort]) -> CommandError? {
+        let answers = AdminClient.ask(
+            ports.map { (instance.socket, .post("/ping", Array($0.callee.description.utf8))) },
+            timeout: ForwardStatus.timeout)
+        for (port, answer) in zip(ports, answers) {
+            guard case .success(let answer) = answer, answer.isOK, let told = answer.json else { continue }
+            if let failure = failure(port, told) { return failure }
+        }
+        return nil
+    }
+
+    /// A sidecar gives itself 4 s for a session, and 2 for an answer.
+    private static let timeout = 8_000
+
+    /// - Parameter told: the sidecar's answer to a ping of the port's workload.
+    func failure(_ port: ForwardedPort, _ told: JSON) -> CommandError? {
+        let target = port.target(from: own.namespace)
+        guard told["session"] != .null else {
+            guard told["announced_at"].list.isEmpty else {
+                return CommandError(
+                    "\(target) can't be reached: \(told["problem"].text ?? told["state"].text ?? "no answer")",
+                    fix: "see mesh ping \(port.callee) for the cause")
+            }
+            let known = KnownNames(paths, (try? Instance.all(in: paths)) ?? [])
+            let near = known.has(port.callee) ? nil : known.suggestion(for: port.callee.description)
+            return CommandError(
+                "\(port.callee.name) isn't running",
+                fix: near ?? remedy(Remedy.notRunning, port) ?? "start it")
+        }
+        let verdict = told["verdicts"].list.first {
+            $0["port"].integer == Int(port.calleePort) && $0["protocol"].text == "tcp"
+        }
+        guard let verdict, verdict["verdict"].text != "allow" else { return nil }
+        if verdict["verdict"].text == "down" {
+            return CommandError(
+                "nothing listens on port \(port.calleePort) of \(port.callee.name)",
+                fix: remedy(Remedy.down, port) ?? "start its program")
+        }
+        let told = verdict["rule"].text ?? ""
+        let rule = told.ranges(of: "callee: ").last.map { String(told[$0.upperBound...]) } ?? told
+        return CommandError(
+            "\(own) is refused \(target): \(rule)",
+            fix: remedy(rule, port) ?? "see mesh explain \(own) \(port.callee):\(port.calleePort)",
+            exitCode: 3)
+    }
+
+    private func remedy(_ rule: String, _ port: ForwardedPort) -> String? {
+        Remedy(
+            Remedy.Refusal(
+                rule: rule, direction: .outbound, source: own, destination: port.callee, address: "",
+                port: port.calleePort))?.description
+    }
+
+    /// What was refused since the last call, as `mesh why` tells it: each once, and again when it has come twice as often.
+    mutating func refusals() -> String {
+        var list = RefusalList()
+        for file in StoredRecords.all(in: paths) where file.instance == instance.id {
+            for flow in file.tail(bytes: 1 << 18) { list.add(flow, from: file) }
+        }
+        let status = AdminClient.ask(instance.socket, .get("/status"))
+        if let report = (try? status.get())?.json {
+            list.count(Instance(directory: instance.directory, status: .success(report)))
+        }
+        var text = ""
+        for refusal in RefusalList.toldOnce(list.all).reversed() {
+            let key = "\(refusal.tried) \(refusal.rule)"
+            // A client may try again and again.
+            guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }
+            told[key] = refusal.count
+            text += refusal.text(at: WallClock.now())
+        }
+        return text
+    }
+}

@@ -1,0 +1,67 @@
+// The code as it reaches this command: in one word or several, whole or with the rest on the next lines.
+
+import Glibc
+import HostSupport
+import SidecarProtocol
+import SystemIO
+
+enum JoinTokenInput {
+    /// - Parameter words: of the command line; without any the code is read from standard input.
+    static func read(_ words: [String]) throws(CommandError) -> JoinToken {
+        var words = words[...]
+        // Somebody may have pasted the whole command.
+        while let first = words.first, ["$", "#", "sudo", "mesh", "join"].contains(first) {
+            words = words.dropFirst()
+        }
+        var text = words.joined(separator: " ")
+        if text.isEmpty, isatty(STDIN_FILENO) == 1 {
+            StandardError.write("The token that mesh invite printed on the other host:\n")
+        }
+        while true {
+            do throws(InvitationTextError) { return try JoinToken(typed: text) } catch {
+                // A shell takes the first line of what was pasted for the command, and leaves the others.
+                let isUnfinished =
+                    switch error {
+                    case .empty, .incomplete: true
+                    default: false
+                    }
+                guard isUnfinished, let more = more(isBegun: !words.isEmpty) else { throw failure(error) }
+                text += more
+            }
+        }
+    }
+
+    /// Nil at the end, and where nothing waits behind a code that the command line has begun.
+    private static func more(isBegun: Bool) -> String? {
+        guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: isBegun ? 200 : -1) == .ready else {
+            return nil
+        }
+        var buffer = [UInt8](repeating: 0, count: 4096)
+        let count = Glibc.read(STDIN_FILENO, &buffer, buffer.count)
+        return count > 0 ? " " + String(decoding: buffer[..<count], as: UTF8.self) : nil
+    }
+
+    static func failure(_ error: InvitationTextError) -> CommandError {
+        switch error {
+        case .empty:
+            CommandError(
+                "no join token was given", fix: "type mesh join and the token that mesh invite printed")
+        case .foreign(let character):
+            CommandError(
+                "the token has \"\(character)\", which no token has", fix: "copy the last line of mesh invite"
+            )
+        case .incomplete(let missing?):
+            CommandError("\(missing) letters are missing at the token's end", fix: "copy all of it")
+        case .incomplete(nil): CommandError("this is only the token's beginning", fix: "copy all of it")
+        case .tooLong(let count):
+            CommandError("the token is \(count) letters too long", fix: "copy it once, and nothing behind it")
+        case .mistyped(let group, let text):
+            CommandError("the token is mistyped in its group \(group), \"\(text)\"", fix: "compare that one")
+        case .wrong: CommandError("the token is mistyped in several places", fix: "compare it, or copy it")
+        case .laterVersion:
+            CommandError(
+                "this isn't a token of mesh invite, or is one of a later version",
+                fix: "copy the last line that it prints")
+        }
+    }
+}

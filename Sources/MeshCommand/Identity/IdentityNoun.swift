@@ -1,8 +1,0 @@
-import ArgumentParser
-
-struct IdentityNoun: ParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "identity",
-        abstract: "Show, renew and revoke workloads' certificates.",
-        subcommands: [IdentityShow.self, IdentityRenew.self, IdentityRevoke.self])
-}

@@ -1,0 +1,44 @@
+import ArgumentParser
+import ConfigFiles
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+struct PolicyCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "policy",
+        abstract: "Test, sign and apply the policy of this trust domain.",
+        discussion: """
+            A policy applies on top of the workloads' own configurations. It can deny flows that they allow, \
+            and with unmatched: deny each flow needs an allow rule, too. Signing needs this host's policy key (mesh trust \
+            policy-key).
+            """,
+        subcommands: [
+            PolicyTest.self, PolicyDiff.self, PolicyApply.self, PolicyShow.self, Lock.self, Unlock.self,
+            Split.self, PolicyBeacon.self,
+        ])
+}
+
+/// A policy file that a command is given.
+struct PolicyFileArgument: ParsableArguments {
+    @Argument(
+        help: "The policy file; or -, for standard input.", completion: .file(extensions: ["yaml", "yml"]))
+    var file: String
+
+    static func compile(_ file: String, _ paths: MeshPaths) throws(ConfigurationFailure) -> CompiledPolicyFile
+    {
+        try compile(ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum), file, paths)
+    }
+
+    /// - Parameter file: the name of what `bytes` are the content of.
+    static func compile(
+        _ bytes: [UInt8], _ file: String, _ paths: MeshPaths
+    ) throws(ConfigurationFailure) -> CompiledPolicyFile {
+        let ownKey = (try? PolicyKey.installed(paths))?.key.publicKey
+        return try PolicyCompiler.compile(
+            bytes, file: file, trustDomain: TrustFiles.ownDomain(paths), ownKey: ownKey, at: KeyFiles.now())
+    }
+}

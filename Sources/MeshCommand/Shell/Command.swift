@@ -1,0 +1,47 @@
+// What every command that reports has in common.
+
+import ArgumentParser
+import Glibc
+import HostSupport
+
+/// A command that looks, answers once and ends.
+protocol Command: ParsableCommand {
+    func answer() throws -> CommandOutput
+}
+
+extension Command {
+    func run() throws { try say(try answer()) }
+
+    func say(_ answer: CommandOutput) throws {
+        if !answer.warning.isEmpty { StandardError.write(answer.warning) }
+        try StandardOutput.write(Array(answer.text.utf8))
+        if answer.exitCode != 0 { throw ExitCode(answer.exitCode) }
+    }
+}
+
+/// Options of a command that reports on instances.
+struct ReportOptions: ParsableArguments {
+    @OptionGroup var directories: DirectoryOptions
+
+    @Flag(help: "Answer in JSON.") var json = false
+}
+
+/// Which workload a report is about, as every command takes it, and as `--workload`.
+struct SubjectOptions: ParsableArguments {
+    @Argument(
+        help: ArgumentHelp(
+            "Only this workload: NAME or NAMESPACE/NAME.", valueName: "workload"),
+        completion: .workloads)
+    var name: String?
+
+    @Option(name: .customLong("workload"), help: "The same.", completion: .workloads)
+    var option: String?
+
+    var workload: String? { name ?? option }
+
+    func validate() throws {
+        guard name == nil || option == nil || name == option else {
+            throw ValidationError("\(name ?? "") and --workload \(option ?? "") exclude each other")
+        }
+    }
+}

@@ -1,0 +1,26 @@
+import ArgumentParser
+import HostSupport
+import Workloads
+
+struct DirectoryOptions: ParsableArguments {
+    @Option(
+        name: .customLong("runtime-dir"),
+        help: "The runtime directory to look into, such as /run/user/1000/mesh; yours by default.")
+    var runtimeDirectory: String?
+
+    @Option(
+        name: .customLong("state-dir"),
+        help: "The state directory to look into; yours by default.")
+    var stateDirectory: String?
+
+    var value: MeshDirectories {
+        MeshDirectories(runtimeDirectory: runtimeDirectory, stateDirectory: stateDirectory)
+    }
+    var paths: MeshPaths { value.paths }
+
+    /// These options as they were given.
+    var arguments: [String] {
+        (runtimeDirectory.map { ["--runtime-dir", $0] } ?? [])
+            + (stateDirectory.map { ["--state-dir", $0] } ?? [])
+    }
+}

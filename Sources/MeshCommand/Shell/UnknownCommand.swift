@@ -1,0 +1,114 @@
+// Commands that other tools have, and slips of the pen: what they are called here.
+
+import ArgumentParser
+import HostSupport
+
+enum UnknownCommand {
+    /// Nil where the words name a command, or an option stands before one.
+    static func failure(_ words: some Sequence<String>) -> CommandError? {
+        var command: any ParsableCommand.Type = Mesh.self
+        var path: [String] = []
+        for word in words {
+            let known = command.configuration.subcommands
+            guard !known.isEmpty, !word.hasPrefix("-"), word != "help" else { return nil }
+            guard
+                let next = known.first(where: {
+                    $0._commandName == word || $0.configuration.aliases.contains(word)
+                })
+            else {
+                let fix = (path.isEmpty ? elsewhere[word] : nil) ?? meant(by: word, after: path)
+                return CommandError("\"\(word)\" is no verb of \(text(path))", fix: fix, exitCode: 64)
+            }
+            command = next
+            path.append(word)
+        }
+        return nil
+    }
+
+    private static func text(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
+
+    /// A command of this group under another name, or a slip of the pen, or the same command in other groups.
+    private static func meant(by word: String, after path: [String]) -> String {
+        let commands: [[String]] = CommandList.all().map(\.words)
+        let siblings = commands.filter { $0.dropLast() == path[...] }.compactMap(\.last)
+        let others = commands.filter { $0.last == word }
+        if let synonym = synonyms[word]?.first(where: siblings.contains) {
+            return "did you mean \(text(path + [synonym]))?"
+        }
+        if !others.isEmpty, path.isEmpty || others.contains([word]) {
+            return "did you mean \(others.map(text).joined(separator: ", or "))?"
+        }
+        let moved = path.isEmpty ? CommandList.olderSpellings.map { $0._commandName } : []
+        if let near = Spelling.nearest(to: word, among: siblings + moved) {
+            let words = moved.contains(near) ? commands.first { $0.last == near } : nil
+            return "did you mean \(text(words ?? path + [near]))?"
+        }
+        return path.isEmpty ? "mesh --help lists them" : "use one of: \(siblings.joined(separator: ", "))"
+    }
+
+    /// The commands of a group that a word may stand for, the likeliest first.
+    private static let synonyms: [String: [String]] = [
+        "ls": ["list", "show", "status"], "get": ["list", "show", "status"], "list": ["show", "status"],
+        "show": ["list", "status"], "status": ["list", "show", "verify"], "inspect": ["list", "show"],
+        "rm": ["remove"], "rmi": ["remove"], "delete": ["remove"], "load": ["import"], "mv": ["move"],
+        "cp": ["copy"], "backup": ["export"], "restore": ["import"], "export": ["backup"],
+        "import": ["restore"], "check": ["test", "verify"], "validate": ["test", "check", "verify"],
+    ]
+
+    /// What docker, kubectl and systemctl call it.
+    private static let elsewhere: [String: String] = {
+        let answers: [([String], String)] = [
+            (
+                ["ls", "list", "get", "info", "show"],
+                "mesh status shows running workloads, mesh ps the managed ones"
+            ),
+            (["inspect", "describe"], "use mesh status NAME"),
+            (
+                ["kill", "delete", "terminate"],
+                "use mesh stop NAME for managed workloads, mesh shutdown NAME for all others"
+            ),
+            (
+                ["remove"],
+                "mesh rm NAME removes a workload; hosts, images and volumes go by mesh hosts remove and its like"
+            ),
+            (["pull"], "use mesh image pull NAME, or mesh apply --pull for all images of a compose file"),
+            (["build"], "mesh apply --build builds the images of a compose file"),
+            (["migrate", "uninstall"], "mesh eject hands a compose project and its volumes to docker"),
+            (["images"], "use mesh image list"),
+            (["rmi"], "use mesh image remove NAME"),
+            (["load"], "use mesh image import FILE"),
+            (["login"], "use mesh image pull --login USER NAME; logins of docker and podman hold, too"),
+            (["volumes"], "use mesh volume list"),
+            (["nodes", "machines"], "use mesh hosts"),
+            (["policies"], "use mesh policy show"),
+            (["services", "pods", "containers"], "use mesh ps"),
+            (["scale"], "change replicas or instances in the file, then mesh apply it"),
+            (["undo", "rollout"], "mesh apply changes a version, and mesh rollback NAME takes that back"),
+            (
+                ["validate", "diff"],
+                "mesh plan checks a file, and mesh apply --diff says what it would change"
+            ),
+            (["start"], "mesh restart NAME starts a stopped workload, and mesh apply FILE a new one"),
+            (["down"], "use mesh rm FILE, with the file that was applied"),
+            (["compose", "stack"], "use mesh apply, mesh plan and mesh rm with the compose file"),
+            (["up", "create", "deploy"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
+            (
+                ["launch"],
+                "mesh-launch starts programs: mesh-launch --name NAME -- COMMAND"
+            ),
+            (["enter", "attach", "shell", "ssh"], "mesh exec -it NAME bash is a shell in a workload"),
+            (["log", "output"], "use mesh logs NAME"),
+            (
+                ["events", "watch", "follow"],
+                "use mesh tap NAME, or mesh flows --watch; mesh history has starts and ends"
+            ),
+            (["stats"], "use mesh top"),
+            (["port-forward", "portforward", "tunnel", "proxy", "port"], "use mesh forward NAME:PORT"),
+            (["revoke", "renew"], "use mesh identity revoke, or mesh identity renew"),
+            (["connections", "conns", "netstat", "ss"], "use mesh flows"),
+            (["doctor", "diagnose"], "use mesh check"),
+        ]
+        return Dictionary(
+            uniqueKeysWithValues: answers.flatMap { words, answer in words.map { ($0, answer) } })
+    }()
+}

@@ -1,0 +1,127 @@
+import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
+import Sites
+import Workloads
+
+struct SiteCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "site", abstract: "See the sites that every host serves, and renew their certificates.",
+        subcommands: [SiteList.self, SiteRenew.self, SiteAuthority.self])
+}
+
+struct SiteList: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "list",
+        abstract: "List the sites, with their workloads and the ends of their certificates.",
+        discussion: "Exit codes: 0 listed; 1 the runner doesn't answer.")
+
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> CommandOutput {
+        SiteList.answer(
+            try RunnerClient.connectIfWorkloadsExist(options.directories.value).map {
+                try SiteReport($0).rows
+            } ?? [],
+            json: options.json)
+    }
+
+    static func answer(_ rows: [SiteReport.Row], json: Bool) -> CommandOutput {
+        var table = Table(["SITE", "WORKLOAD", "CERTIFICATE", "ENDS", "STATE"])
+        var members: [JSON] = []
+        for row in rows {
+            let issuer =
+                switch row.route.site.issuer(of: row.name) {
+                case .none: "none"
+                case .files: "files"
+                case .own: "own"
+                case .acme(let directory): String(directory.split(separator: "/").dropFirst().first ?? "")
+                }
+            let end = row.end.map(WallClock.rfc3339)
+            let problem = row.state.problem
+            table.add([
+                row.address, row.route.call.spelling, issuer, end.map { String($0.prefix(10)) } ?? "",
+                row.state.word + (problem.map { ": \($0)" } ?? ""),
+            ])
+            func text(_ value: String?) -> JSON { value.map { .text($0) } ?? .null }
+            members.append(
+                .object([
+                    "address": .text(row.address), "name": .text(row.name),
+                    "workload": .text(row.route.workload.description),
+                    "port": .number(Int(row.route.call.port ?? 0)), "certificate": .text(issuer),
+                    "ends": text(end),
+                    "obtained_by": text(row.host), "state": .text(row.state.word),
+                    "error": text(problem?.what), "fix": text(problem?.fix),
+                ]))
+        }
+        if json { return CommandOutput(text: "\(JSON.object(["sites": .list(members)]))\n") }
+        return CommandOutput(text: rows.isEmpty ? "no workload has a site; see docs/SITES.md\n" : table.text)
+    }
+}
+
+struct SiteRenew: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "renew",
+        abstract: "Order certificates now: those that have failed, or new ones for the names given.",
+        discussion: """
+            mesh renews certificates by itself. An authority limits how often a name gets one.
+
+            Exit codes: 0 all are there; 1 one isn't.
+            """)
+
+    @Argument(help: "Names that get a new key and certificate, though theirs are good.") var names: [String] =
+        []
+
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> CommandOutput {
+        var report = try SiteReport(try RunnerClient.started(options.directories.value))
+        guard HostPeer.own(options.directories.paths)?.mayRunEverything ?? true else {
+            throw SiteRenewal.withoutKeys
+        }
+        let plan = report.plan
+        let wanted = names.map { $0.lowercased() }
+        if let name = wanted.first(where: { CertificateOrder($0, in: plan) == nil }) {
+            throw CommandError(
+                "no site has a certificate for \(name) from an ACME authority", fix: "see mesh site list")
+        }
+        let isChosen = { (row: SiteReport.Row) in
+            wanted.isEmpty ? CertificateOrder(row.name, in: plan) != nil : wanted.contains(row.name)
+        }
+        try report.request(report.rows.filter(isChosen), isForced: !wanted.isEmpty)
+        let rows = try report.wait(grace: 0, timeout: 300_000, for: isChosen)
+        var answer = SiteList.answer(rows, json: options.json)
+        answer.exitCode = rows.allSatisfy { $0.state == .served } ? 0 : 1
+        return answer
+    }
+}
+
+struct SiteAuthority: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "authority",
+        abstract:
+            "Print the certificate of the domain's own authority, which browsers have to trust for private names.",
+        discussion: "Exit codes: 0 printed; 1 there is none, or this host can't replace it.")
+
+    @Flag(help: "Make a new authority first, as after the loss of a host that knew its key.") var replace =
+        false
+
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> CommandOutput {
+        let directories = options.directories
+        let store = try SiteStore(directories.paths)
+        guard let root = store[.authority] else {
+            throw CommandError(
+                "the domain has no authority of its own yet", fix: "apply a site with authority: own first")
+        }
+        if replace {
+            guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
+            try store.add([try OwnAuthority.root(replacing: root, directories.paths)])
+        }
+        let certificate = (store[.authority] ?? root).certificate
+        return CommandOutput(
+            text: options.json ? "\(JSON.object(["certificate": .text(certificate)]))\n" : certificate)
+    }
+}

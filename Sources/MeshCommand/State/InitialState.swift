@@ -1,0 +1,73 @@
+import ArgumentParser
+import HostSupport
+import Identity
+import Primitives
+import ReplicatedState
+import StateFiles
+import SystemIO
+import Workloads
+
+extension StateContents.Kind: ExpressibleByArgument {}
+
+/// What a replica of one state has, as the first of another.
+struct InitialState {
+    let kind: StateContents.Kind
+    /// Of the new files.
+    let files: StateGroup
+    var hasUsers = true
+
+    /// - Parameter parent: the directory above the replica's.
+    func write(_ contents: StateContents, to log: inout StateLogRun, beneath parent: String) throws {
+        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
+        let seed = UInt64.random(in: .min ... .max)
+        let name: [UInt8]
+        do { name = try log.directory.replicaName() } catch {
+            throw CommandError("no name for the replica: \(error.detail)", fix: "check the disk")
+        }
+        func take(_ group: UInt64) throws {
+            let taken: StateContents
+            do {
+                taken = try contents.begun(
+                    as: kind, name: name, files: files, group: group, at: now, seed: seed, hasUsers: hasUsers)
+            } catch {
+                throw CommandError("the state can't be read: \(error)", fix: "update mesh")
+            }
+            try log.take(taken)
+        }
+        guard kind == .strong else { return try take(0) }
+        _ = try GroupFile.begin(in: parent, take)
+    }
+}
+
+extension StateLogRun {
+    /// Writes it all, and ends in order.
+    mutating func take(_ contents: StateContents) throws(CommandError) {
+        if !contents.chunks.isEmpty { try restore(contents.chunks) }
+        for record in contents.records { try append(record.payload, type: record.type) }
+        try close()
+    }
+}
+
+extension StateGroup {
+    /// What a workload's files of this kind bear, in the trust domain of this host.
+    static func files(
+        of workload: WorkloadName, _ kind: StateContents.Kind, _ paths: MeshPaths
+    ) throws(CommandError) -> StateGroup {
+        guard FileStatus(paths.trustBundleFile) != nil else {
+            throw CommandError(
+                "there is no trust domain in \(paths.state) yet, which the state would belong to",
+                fix: "join one (mesh trust install), or let a first launch make a local one", exitCode: 1)
+        }
+        let bytes = try FileContent.read(
+            paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1)
+        guard let bundle = try? TrustBundle(canonical: bytes),
+            let group = StateGroup(
+                kind == .strong
+                    ? ReplicaGroup.strong(of: workload, in: bundle.id)
+                    : ReplicaGroup.eventual(of: workload, in: bundle.id))
+        else {
+            throw CommandError("\(paths.trustBundleFile) isn't a trust bundle", fix: "see `mesh trust show`")
+        }
+        return group
+    }
+}

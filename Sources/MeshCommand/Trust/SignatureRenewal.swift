@@ -1,0 +1,101 @@
+// Orders and policies stand by the keys that have signed them. Before such a key ends, what it has signed is signed again, so
+// that hosts follow it after their next start, too. Nothing that runs notices.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import Workloads
+
+enum SignatureRenewal {
+    /// - Parameter isEnding: whether what this certificate's key has signed won't be followed any more.
+    /// - Returns: the names of the workloads whose orders this host's operator's key couldn't take over.
+    @discardableResult
+    static func signAgain(
+        _ paths: MeshPaths, where isEnding: (Certificate) -> Bool
+    ) throws -> [String] {
+        guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
+            let runner = try RunnerClient(paths),
+            let bundle = try TrustFiles(paths)?.bundle
+        else { return [] }
+        let key = try OperatorKey.own(paths)
+        var left: [String] = []
+        var last = ""
+        while case .tell(let place, let bytes) = next(after: last, runner) {
+            last = place
+            guard let certificate = PlacementOrder.certificate(of: bytes), isEnding(certificate),
+                let order = try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
+            else { continue }
+            let isFormer = !place.hasPrefix(PlacementOrder.keyPrefix)
+            // A host that has come back since isn't sent away again.
+            if case .host(let name, PlacementOrder.removedDuty, _) = order.subject, try isAlive(name, runner)
+            {
+                continue
+            }
+            guard let key, !isEnding(key.certificate), key.mayPlace(order.subject),
+                order.spec?.isOutline != true
+            else {
+                if !isFormer {
+                    left.append(place.split(separator: "/", maxSplits: 1).last.map(String.init) ?? place)
+                }
+                continue
+            }
+            let renewed = key.signedAgain(order)
+            _ = try runner.ask(isFormer ? .placeFormer(renewed) : .place(renewed))
+        }
+        return left
+    }
+
+    /// A host that has applied nothing yet hears of orders once it takes part in deciding about them. One that can't goes on
+    /// without.
+    static func listen(_ directories: DirectoryOptions) {
+        guard FileStatus(directories.paths.managedDirectory(SignatureRenewal.state)) == nil,
+            DomainHosts.couldTakePart(directories.paths),
+            let runner = try? RunnerClient.started(directories.value),
+            let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilHeard()) != nil
+        else { return }
+        let deadline = monotonicMilliseconds() + 5_000
+        runner.wait(deadline: deadline) { (try? hosts.all().count) ?? 0 >= 2 }
+    }
+
+    /// Operators' keys that orders stand by, and that neither their certificates nor any host call a host's own.
+    static func strangeKeys(_ paths: MeshPaths, besides hosts: [KnownHost]) throws -> [[UInt8]] {
+        guard FileStatus(paths.managedDirectory(SignatureRenewal.state)) != nil,
+            let runner = try RunnerClient(paths)
+        else { return [] }
+        var known = Set(hosts.flatMap(\.keyIDs))
+        if let own = try OperatorKey.own(paths) { known.insert(own.certificate.signingKey.keyID) }
+        var strange: [[UInt8]] = []
+        var last = ""
+        while case .tell(let place, let bytes) = next(after: last, runner) {
+            last = place
+            guard let certificate = PlacementOrder.certificate(of: bytes),
+                certificate.contents.hostKeyID == nil,
+                known.insert(certificate.signingKey.keyID).inserted
+            else { continue }
+            strange.append(certificate.signingKey.keyID)
+        }
+        return strange
+    }
+
+    private static let state = try! WorkloadName(namespace: "mesh", name: "hosts")
+
+    /// A runner of an earlier release doesn't know the question.
+    private static func next(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
+        (try? runner.ask(.orderAfter(key))) ?? .done
+    }
+
+    private static func isAlive(_ name: String, _ runner: RunnerClient) throws(CommandError) -> Bool {
+        guard case .hosts(let hosts) = try runner.ask(.hosts) else { return false }
+        return hosts.contains { $0.isAlive && (try? HostStatus(canonical: $0.hostStatus))?.host == name }
+    }
+
+    /// The policy in force, by this host's key, where the one that has signed it is ending.
+    static func signPolicyAgain(_ paths: MeshPaths, where isEnding: (Certificate) -> Bool) throws {
+        guard try HeldPolicy.all(paths).contains(where: { isEnding($0.certificate) }) else { return }
+        _ = try PolicyRollout(try PolicyDraft(following: paths).signed(), paths, within: 10)
+    }
+}

@@ -1,0 +1,34 @@
+import ArgumentParser
+import Glibc
+import HostSupport
+import Volumes
+
+struct VolumeCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "volume",
+        abstract: "See, copy, move, back up and restore the volumes of workloads of images.",
+        subcommands: [
+            VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeRestore.self,
+            VolumeRemove.self,
+        ])
+}
+
+/// What became of a volume.
+struct VolumeOutcome {
+    private let volume: ManagedVolume
+    private let outcome: String
+    var warning = ""
+
+    init(_ volume: ManagedVolume, _ outcome: String) {
+        self.volume = volume
+        self.outcome = outcome
+    }
+
+    func answer(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> CommandOutput {
+        let text =
+            json
+            ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome)]).adding(facts))"
+            : "\(volume.title): \(Table.visible(outcome))"
+        return CommandOutput(text: text + "\n", warning: warning)
+    }
+}

@@ -1,0 +1,204 @@
+// What a host knows of the others and of what is wanted, kept so that a change costs what it changes.
+
+import Identity
+import Primitives
+import Workloads
+
+struct DomainKnowledge: Sendable {
+    struct KnownHost: Sendable {
+        var hostStatus: HostStatus
+        var beat: UInt64
+        /// When the beat was last another one, or its host status was first read.
+        var heardAt: MonotonicTime
+        /// How many of its heartbeats were heard. After some, its host status is that of its present life.
+        var beats = 0
+        /// What its instances use, by its last heartbeat.
+        var usages: [Slot: InstanceScaler.Usage] = [:]
+        /// When a short silence ended last for which it was taken for dead, or would have been.
+        var falseAlarmAt: MonotonicTime?
+        /// Whether it has begun again since its last heartbeat, so that its silence was no false alarm.
+        var hasRestarted = false
+    }
+
+    private(set) var hosts: [String: KnownHost] = [:]
+    private(set) var specs: [WorkloadName: PlacedSpec] = [:]
+    /// Of those for which each host takes its own.
+    private(set) var everywhere: Set<WorkloadName> = []
+    /// Of those whose number goes by their work.
+    private(set) var scaled: Set<WorkloadName> = []
+    /// Other hosts that claim a slot, and that ask somebody to take it; the dead ones among them.
+    private(set) var claimants: [Slot: [String]] = [:]
+    private(set) var askers: [Slot: [String]] = [:]
+    /// The other hosts that were alive at the last decision.
+    private(set) var living: Set<String> = []
+    /// Those that are known from the disk, and weren't heard yet. They may run what their host statuses say for longer than others
+    /// that are silent, since this host may be the one that was away.
+    private(set) var absent: Set<String> = []
+    /// When a host came or went last.
+    private(set) var changedAt = MonotonicTime(nanoseconds: 0)
+    /// Workloads that may have open slots, for all that has changed since somebody looked.
+    var doubts: Set<WorkloadName> = []
+    /// Slots that were seen to serve.
+    private(set) var served: Set<Slot> = []
+    /// Hosts that were removed, and when, by the wall clock.
+    private var forgotten: [String: UInt64] = [:]
+
+    mutating func take(_ spec: PlacedSpec) {
+        let name = spec.workload
+        var spec = spec
+        spec.scaled = specs[name]?.scaled
+        specs[name] = spec
+        if spec.isScaled { scaled.insert(name) } else { scaled.remove(name) }
+        if spec.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
+        doubts.insert(name)
+        // What was stopped begins as for the first time.
+        if spec.isRemoved || spec.placement.count == .number(0) {
+            served = served.filter { $0.workload != name }
+        }
+    }
+
+    mutating func release(_ name: WorkloadName) {
+        var spec = PlacedSpec(workload: name, version: 0)
+        spec.isRemoved = true
+        take(spec)
+        specs[name] = nil
+    }
+
+    /// How many instances there are to be from now on.
+    mutating func scale(_ name: WorkloadName, to count: UInt64) {
+        guard let before = specs[name]?.count else { return }
+        specs[name]?.scaled = count
+        if specs[name]?.count != before { doubts.insert(name) }
+    }
+
+    // MARK: Hosts
+
+    mutating func take(_ other: HostStatus, at now: MonotonicTime) {
+        if let time = forgotten[other.host], other.begun <= time { return }
+        guard let known = hosts[other.host] else {
+            // Whether it lives is known once its beat changes; until then it has the benefit of the doubt.
+            hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
+            return index(nil, other)
+        }
+        guard other.isLater(than: known.hostStatus) else { return }
+        hosts[other.host]?.hostStatus = other
+        if other.begun != known.hostStatus.begun {
+            hosts[other.host]?.falseAlarmAt = nil
+            hosts[other.host]?.hasRestarted = true
+        }
+        index(known.hostStatus, other)
+    }
+
+    mutating func forget(_ host: String, before time: UInt64) {
+        forgotten[host] = time
+        guard let known = hosts[host], known.hostStatus.begun <= time else { return }
+        hosts[host] = nil
+        index(known.hostStatus, HostStatus(host: host, begun: 0))
+    }
+
+    /// A host that was given up is believed again.
+    mutating func readmit(_ host: String) { forgotten[host] = nil }
+
+    private mutating func index(_ old: HostStatus?, _ new: HostStatus) {
+        let host = new.host
+        func note<Value>(_ old: [Slot: Value], _ new: [Slot: Value], in places: inout [Slot: [String]]) {
+            for slot in old.keys where new[slot] == nil {
+                places[slot]?.removeAll { $0 == host }
+                if places[slot]?.isEmpty == true { places[slot] = nil }
+            }
+            for slot in new.keys where old[slot] == nil { places[slot, default: []].append(host) }
+        }
+        if let known = hosts[host], known.beats >= DomainKnowledge.surelyLiving { noteServing(new) }
+        note(old?.assignments ?? [:], new.assignments, in: &claimants)
+        note(old?.reservations ?? [:], new.reservations, in: &askers)
+        doubtChanges(from: old, to: new)
+    }
+
+    // MARK: Life
+
+    /// Of many hosts each says more rarely that it lives, so that nobody has to hear more than some a second. All know the
+    /// same hosts, and so wait for each other as long as that takes.
+    func paced(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
+        let most = Limits.heartbeatsPerSecond
+        return duration * max(most, UInt64(hosts.count)) / most
+    }
+
+    mutating func hear(
+        _ host: String, beat: UInt64, _ usages: [Slot: InstanceScaler.Usage], at now: MonotonicTime
+    ) -> Bool {
+        guard let known = hosts[host], known.beat != beat else { return false }
+        hosts[host]?.usages = usages
+        hosts[host]?.beat = beat
+        hosts[host]?.heardAt = now
+        hosts[host]?.beats += 1
+        hosts[host]?.hasRestarted = false
+        if known.beats + 1 == DomainKnowledge.surelyLiving { noteServing(known.hostStatus) }
+        let silence = now - known.heardAt
+        let usual = paced(Limits.hostSilenceTimeout)
+        if known.beats > 0, !known.hasRestarted, silence >= usual, silence < usual * 2 {
+            hosts[host]?.falseAlarmAt = now
+        }
+        return known.beats == 0 || now >= deadline(of: known)
+    }
+
+    /// When it is taken for dead unless it speaks. After a false alarm it has twice the time, so that a link that fails
+    /// again and again starts programs once, and not each time.
+    private func deadline(of known: KnownHost) -> MonotonicTime {
+        let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
+        return known.heardAt + paced(Limits.hostSilenceTimeout) * (isUnsteady ? 2 : 1)
+    }
+
+    private static let surelyLiving = 3
+
+    mutating func noteServing(_ hostStatus: HostStatus) {
+        for (slot, claim) in hostStatus.assignments where claim.isServing {
+            if specs[slot.workload]?.isWanted == true { served.insert(slot) }
+        }
+    }
+
+    func isAlive(_ host: String, at now: MonotonicTime) -> Bool {
+        guard let known = hosts[host] else { return false }
+        return now < deadline(of: known)
+    }
+
+    /// Whether this host knows of others, and has yet to hear any of them.
+    var isAlone: Bool { !absent.isEmpty && hasHeardNobody }
+    var hasHeardNobody: Bool { !hosts.isEmpty && hosts.values.allSatisfy { $0.beats == 0 } }
+
+    mutating func wakeUp(at now: MonotonicTime) { for host in hosts.keys { hosts[host]?.heardAt = now } }
+
+    /// When the next of the living is taken for dead, if it says nothing.
+    var nextSilence: MonotonicTime? {
+        let next: MonotonicTime? = living.reduce(nil) { next, name in
+            .earlier(next, hosts[name].map(deadline))
+        }
+        return absent.reduce(next) { next, name in
+            .earlier(next, hosts[name].map { $0.heardAt + paced(Limits.returnDuration) })
+        }
+    }
+
+    mutating func noteLiving(at now: MonotonicTime) {
+        let living = Set(hosts.keys.filter { isAlive($0, at: now) })
+        let absent = Set(
+            hosts.filter { $0.value.beats == 0 && now - $0.value.heardAt < paced(Limits.returnDuration) }.keys
+        )
+        guard living != self.living || absent != self.absent else { return }
+        self.living = living
+        self.absent = absent
+        changedAt = now
+        doubtAll()
+    }
+
+    // MARK: Doubts
+
+    mutating func doubtAll() { doubts = Set(specs.keys) }
+
+    /// What a host has or says of itself has changed: its workloads' slots may be open, or no more.
+    mutating func doubtChanges(from old: HostStatus?, to new: HostStatus) {
+        guard let old, old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
+        for (slot, claim) in new.assignments where old.assignments[slot] != claim {
+            doubts.insert(slot.workload)
+        }
+        for slot in old.assignments.keys where new.assignments[slot] == nil { doubts.insert(slot.workload) }
+    }
+}

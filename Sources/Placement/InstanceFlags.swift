@@ -1,0 +1,42 @@
+// The details of an instance's state, by which needs are met and `mesh apply` knows how far it has come.
+
+import Primitives
+import Workloads
+
+package struct InstanceFlags: OptionSet, Hashable, Sendable {
+    package let rawValue: UInt64
+
+    package init(rawValue: UInt64) { self.rawValue = rawValue }
+
+    /// Its program runs, or has run to its end.
+    package static let started = InstanceFlags(rawValue: 1)
+    /// Its check says so, or it has none and is ready.
+    package static let healthy = InstanceFlags(rawValue: 2)
+    /// Its last run ended with exit code 0.
+    package static let succeeded = InstanceFlags(rawValue: 4)
+    /// It follows its spec, and didn't end at once.
+    package static let settled = InstanceFlags(rawValue: 8)
+    /// It has ended, which it wasn't to do.
+    package static let ended = InstanceFlags(rawValue: 16)
+    package static let unhealthy = InstanceFlags(rawValue: 32)
+
+    package static let ready: InstanceFlags = [.started, .healthy, .settled]
+    package static let completed: InstanceFlags = [.started, .succeeded, .settled]
+
+    /// The usual ones, which hosts leave out of their status; hosts of earlier releases state none.
+    init(usualFor standing: HostStatus.Assignment.Standing) {
+        switch standing {
+        case .ready, .leaving: self = .ready
+        case .completed: self = .completed
+        case .starting, .ending: self = []
+        }
+    }
+
+    func meets(_ condition: Need.Condition) -> Bool {
+        switch condition {
+        case .started: contains(.started)
+        case .healthy: contains(.healthy)
+        case .completed: contains(.succeeded)
+        }
+    }
+}

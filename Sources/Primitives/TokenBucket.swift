@@ -1,0 +1,45 @@
+// How often something may happen: a burst at once, and then a steady few.
+
+/// A token bucket. It is full at first.
+package struct TokenBucket: Sendable {
+    private let burst: Int
+    /// Nanoseconds for one more.
+    private let interval: UInt64
+    private var left: Int
+    private var filledAt: MonotonicTime?
+
+    package init(burst: Int, perSecond: UInt64) {
+        self.burst = burst
+        interval = 1_000_000_000 / perSecond
+        left = burst
+    }
+
+    /// - Returns: false where there is none left.
+    package mutating func take(at now: MonotonicTime) -> Bool {
+        fill(at: now)
+        guard left > 0 else { return false }
+        left -= 1
+        return true
+    }
+
+    package func isFull(at now: MonotonicTime) -> Bool {
+        var copy = self
+        copy.fill(at: now)
+        return copy.left >= burst
+    }
+
+    private mutating func fill(at now: MonotonicTime) {
+        guard let since = filledAt else {
+            filledAt = now
+            return
+        }
+        let more = (now - since).nanoseconds / interval
+        if more >= UInt64(burst) {
+            left = burst
+            filledAt = now
+        } else if more > 0 {
+            left = min(burst, left + Int(more))
+            filledAt = since + MonotonicTime.Duration(nanoseconds: more * interval)
+        }
+    }
+}

@@ -1,0 +1,119 @@
+// Which of the addresses that were found in the hash table are dialled, and when.
+//
+// Theory of operation
+//
+//   Anybody may put addresses there. So they are tried a few at once and then one every ten seconds, those that most nodes
+//   have named first: an honest host's announcement lies on eight nodes and more, and a liar speaks for himself. One that
+//   leads nowhere waits for half a minute, and twice as long each time; where the table no longer names it, it is
+//   forgotten.
+
+import Primitives
+
+package struct FoundEndpoints: Sendable {
+    private enum Standing: Hashable, Sendable {
+        case waiting(until: MonotonicTime)
+        case tried
+        case met
+    }
+
+    private struct Entry: Sendable {
+        var namings = 1
+        var named: MonotonicTime
+        var standing: Standing
+        var pause = FoundEndpoints.pauseMinimum
+    }
+
+    private var entries: [String: Entry] = [:]
+    /// How many may be dialled now, and since when no more were added.
+    private var allowed = FoundEndpoints.burst
+    private var allowedSince: MonotonicTime?
+    package private(set) var tried = 0
+    package private(set) var refused = 0
+
+    package init() {}
+
+    /// Those that are to be connected, or dialled.
+    package var wanted: [String] {
+        entries.filter { $0.value.standing == .tried || $0.value.standing == .met }.keys.sorted()
+    }
+
+    package var count: Int { entries.count }
+
+    /// A node of the table has named them.
+    package mutating func name(_ addresses: [String], at now: MonotonicTime) {
+        for address in addresses {
+            if entries[address] != nil {
+                entries[address]?.namings += 1
+                entries[address]?.named = now
+            } else if entries.count < FoundEndpoints.maximum || dropWorst() {
+                entries[address] = Entry(named: now, standing: .waiting(until: now))
+            }
+        }
+    }
+
+    /// Of those that fewest nodes have named the one that was named longest ago.
+    ///
+    /// - Returns: false where all are connected or being dialled.
+    private mutating func dropWorst() -> Bool {
+        let worst = entries.filter { $0.value.standing != .met && $0.value.standing != .tried }
+            .min { ($0.value.namings, $0.value.named, $0.key) < ($1.value.namings, $1.value.named, $1.key) }
+        guard let worst else { return false }
+        entries[worst.key] = nil
+        return true
+    }
+
+    package mutating func met(_ address: String) {
+        entries[address]?.standing = .met
+        entries[address]?.pause = FoundEndpoints.pauseMinimum
+    }
+
+    /// A dial led nowhere, or a connection has ended.
+    package mutating func parted(_ address: String, at now: MonotonicTime) {
+        guard var entry = entries[address], entry.standing == .tried || entry.standing == .met else { return }
+        if entry.standing == .tried {
+            refused += 1
+            // What a liar repeats doesn't gain weight.
+            entry.namings = (entry.namings + 1) / 2
+        }
+        if now - entry.named > FoundEndpoints.memory {
+            entries[address] = nil
+            return
+        }
+        entry.standing = .waiting(until: now + entry.pause)
+        entry.pause = min(entry.pause * 2, FoundEndpoints.pauseMaximum)
+        entries[address] = entry
+    }
+
+    // MARK: Time
+
+    package var nextDeadline: MonotonicTime? {
+        let due = entries.values.compactMap { entry in
+            if case .waiting(let time) = entry.standing { time } else { nil }
+        }.min()
+        guard let due, allowed == 0, let allowedSince else { return due }
+        return max(due, allowedSince + FoundEndpoints.dialTimeout)
+    }
+
+    package mutating func passTime(to now: MonotonicTime) {
+        let since = allowedSince ?? now
+        let more = (now - since).nanoseconds / FoundEndpoints.dialTimeout.nanoseconds
+        allowed = Int(min(UInt64(allowed) + more, UInt64(FoundEndpoints.burst)))
+        allowedSince = since + FoundEndpoints.dialTimeout * more
+        let due = entries.filter { entry in
+            if case .waiting(let time) = entry.value.standing { time <= now } else { false }
+        }.sorted { ($1.value.namings, $0.key) < ($0.value.namings, $1.key) }
+        for (address, _) in due.prefix(allowed) {
+            entries[address]?.standing = .tried
+            tried += 1
+            allowed -= 1
+        }
+    }
+
+    package static let maximum = 256
+    package static let burst = 16
+    package static let dialTimeout = MonotonicTime.Duration.seconds(10)
+    package static let pauseMinimum = MonotonicTime.Duration.seconds(30)
+    package static let pauseMaximum = MonotonicTime.Duration.seconds(60 * 60)
+    /// How long one that leads nowhere is kept after the table has named it last.
+    package static let memory = MonotonicTime.Duration.seconds(60 * 60)
+}

@@ -1,0 +1,46 @@
+// `mesh-runner hold -- COMMAND`: the first process of a workload whose program goes into the background, where a
+// workload would end with it.
+//
+// It runs the command, adopts what that leaves behind, and ends once nothing is left, as the last one did. A signal that
+// it gets is for all of them: in the workload's own list of processes there are no others.
+
+import CLinuxShims
+import Glibc
+import SystemIO
+
+enum DaemonHolder {
+    static func run(_ command: [String]) -> Int32 {
+        mesh_adopt_orphans()
+        var all = sigset_t()
+        var former = sigset_t()
+        sigfillset(&all)
+        sigprocmask(SIG_SETMASK, &all, &former)
+        let signals = mesh_signal_descriptor(&all)
+        guard signals >= 0 else { return 125 }
+        let child: pid_t? = ChildProcess.fork {
+            var none = sigset_t()
+            sigemptyset(&none)
+            mesh_reset_signals(&former, &none)
+            _ = mesh_execute(command[0], CStrings(command).pointers, mesh_environment())
+            return errno == ENOENT ? 127 : 126
+        }
+        guard child != nil else { return 125 }
+        var last: Int32 = 0
+        while true {
+            Poll.wait(for: .input(signals))
+            var signal = mesh_signal()
+            while mesh_read_signal(signals, &signal) == 0 {
+                if signal.number != SIGCHLD { kill(-1, signal.number) }
+            }
+            while true {
+                var status: Int32 = 0
+                let ended = waitpid(-1, &status, WNOHANG)
+                if ended < 0 { return last & 0x7F == 0 ? last >> 8 & 0xFF : 128 + (last & 0x7F) }
+                if ended == 0 { break }
+                last = status
+                // One that fails at its start leaves nobody behind that is worth to be waited for.
+                if ended == child, status != 0 { kill(-1, SIGTERM) }
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+// Whether the host, or all services of the user, are about to end: then who runs by the runner's unit would be killed
+// without being asked.
+
+import CLinuxShims
+import Glibc
+import SystemIO
+
+enum HostShutdown {
+    /// Only systemd's own child is told to end for that reason.
+    static var isNear: Bool {
+        guard getenv("INVOCATION_ID") != nil else { return false }
+        var ends: [Int32] = [-1, -1]
+        guard pipe(&ends) == 0 else { return false }
+        let words = ["systemctl"] + (geteuid() == 0 ? [] : ["--user"]) + ["is-system-running"]
+        let child: pid_t? = ChildProcess.fork {
+            dup2(ends[1], 1)
+            _ = mesh_close_range(3, .max)
+            _ = mesh_execute(words[0], CStrings(words).pointers, mesh_environment())
+            return 127
+        }
+        Glibc.close(ends[1])
+        defer { Glibc.close(ends[0]) }
+        guard let child else { return false }
+        var answer = [UInt8](repeating: 0, count: 64)
+        let count = read(ends[0], &answer, answer.count)
+        ChildProcess.wait(for: child)
+        return answer.prefix(max(0, count)).starts(with: "stopping".utf8)
+    }
+}

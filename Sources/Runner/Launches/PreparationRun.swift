@@ -1,0 +1,130 @@
+// What a spec wants done before mesh-launch begins: directories, programs that run to their end, limits.
+
+import CLinuxShims
+import Glibc
+import SystemIO
+import Workloads
+
+struct PreparationRun {
+    let preparation: Preparation
+    let variables: CStrings
+
+    /// Called in the process that becomes mesh-launch.
+    func run() throws(RunnerFailure) {
+        var account: (user: uid_t, group: gid_t)?
+        if !preparation.user.isEmpty {
+            guard let entry = getpwnam(preparation.user) else {
+                throw RunnerFailure("user \(preparation.user) isn't known on this host", fix: "make it first")
+            }
+            account = (entry.pointee.pw_uid, entry.pointee.pw_gid)
+        }
+        for directory in preparation.directories { try make(directory, account) }
+        if let mask = preparation.umask { umask(mode_t(mask)) }
+        for limit in preparation.limits {
+            var value = rlimit(rlim_cur: rlim_t(limit.soft), rlim_max: rlim_t(limit.hard))
+            guard setrlimit(__rlimit_resource_t(limit.resource), &value) < 0 else { continue }
+            // What only root could raise is had as far as it goes.
+            var old = rlimit()
+            getrlimit(__rlimit_resource_t(limit.resource), &old)
+            value.rlim_cur = min(value.rlim_cur, old.rlim_max)
+            value.rlim_max = min(value.rlim_max, old.rlim_max)
+            setrlimit(__rlimit_resource_t(limit.resource), &value)
+        }
+        if preparation.nice != 0 {
+            setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Int32(preparation.nice))
+        }
+        for step in preparation.steps { try run(step, account) }
+        if !preparation.laterSteps.isEmpty { runLater(account) }
+    }
+
+    /// In a process that is nobody's child, since the caller becomes the launch that it waits for.
+    private func runLater(_ account: (user: uid_t, group: gid_t)?) {
+        let launcher = getpid()
+        ChildProcess.forkDetached {
+            while kill(launcher, 0) == 0, !PreparationRun.hasBegun(below: launcher) { usleep(20_000) }
+            for step in preparation.laterSteps {
+                do throws(RunnerFailure) { try run(step, account) } catch {
+                    let line = Array("mesh-runner: \(error)\n".utf8)
+                    _ = write(2, line, line.count)
+                    break
+                }
+            }
+            return 0
+        }
+    }
+
+    /// The steps of a launch that its own processes start.
+    private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap", "init"]
+
+    /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
+    static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
+        children(of: process).contains { child, name in
+            name == "mesh-launch" || isLauncher && name == "init"
+                ? hasBegun(below: child, isLauncher: false) : !isLauncher && !before.contains(name)
+        }
+    }
+
+    /// Whether a program that had begun is gone, and its launcher only cleans up.
+    static func hasEnded(below launcher: pid_t) -> Bool {
+        !children(of: launcher).contains { child, name in
+            (name == "mesh-launch" || name == "init") && !children(of: child).isEmpty
+        }
+    }
+
+    private static func children(of process: pid_t) -> [(process: pid_t, name: String)] {
+        let children = FileBytes.read("/proc/\(process)/task/\(process)/children", limit: 4096) ?? []
+        return String(decoding: children, as: UTF8.self).split(separator: " ").compactMap { child in
+            guard let child = pid_t(child), let line = FileBytes.read("/proc/\(child)/comm", limit: 64) else {
+                return nil
+            }
+            return (child, String(decoding: line.dropLast(), as: UTF8.self))
+        }
+    }
+
+    private func make(
+        _ directory: Preparation.Directory, _ account: (user: uid_t, group: gid_t)?
+    ) throws(RunnerFailure) {
+        var path = ""
+        let parts = directory.path.split(separator: "/")
+        for (index, part) in parts.enumerated() {
+            path += "/" + part
+            let isLast = index == parts.count - 1
+            guard mkdir(path, 0o755) < 0 else {
+                if isLast { give(path, directory.mode, account) }
+                continue
+            }
+            let code = errno
+            guard code == EEXIST || access(path, F_OK) == 0 else {
+                throw RunnerFailure("can't make the directory \(path)", code: code)
+            }
+        }
+    }
+
+    /// Only what was just made, so that nothing of others is given away.
+    private func give(_ path: String, _ mode: UInt32, _ account: (user: uid_t, group: gid_t)?) {
+        if let account { lchown(path, account.user, account.group) }
+        chmod(path, mode_t(mode))
+    }
+
+    private func run(
+        _ step: Preparation.Step, _ account: (user: uid_t, group: gid_t)?
+    ) throws(RunnerFailure) {
+        let child: pid_t? = ChildProcess.fork {
+            if let account, !step.isPrivileged {
+                guard initgroups(preparation.user, account.group) == 0, setgid(account.group) == 0,
+                    setuid(account.user) == 0
+                else { return 126 }
+            }
+            ChildProcess.resetSignals()
+            _ = mesh_execute(step.words[0], CStrings(step.words).pointers, variables.pointers)
+            return 127
+        }
+        guard let child else { throw RunnerFailure("can't start \(step.words[0])", code: errno) }
+        let status: Int32 = ChildProcess.wait(for: child)
+        guard status != 0, !step.mayFail else { return }
+        let end = ProcessEnd(waitStatus: status, said: "")
+        throw RunnerFailure(
+            "`\(step.words.joined(separator: " "))`, a step of the start, ended with \(end.text)",
+            fix: "see its output above")
+    }
+}

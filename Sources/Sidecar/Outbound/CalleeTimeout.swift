@@ -1,0 +1,43 @@
+// What a program's start waits for of its callees.
+
+import NIOCore
+import Primitives
+import SidecarLogic
+import Workloads
+
+extension Driver {
+    /// A program may connect with its first instructions, to an address that it kept from an earlier run. The
+    /// callee's ports are known once it has said them, which takes a few milliseconds where it runs.
+    func isMeetingCallees() -> Bool {
+        guard launch.incarnation == 1 else { return false }
+        let since = calleesAwaitedSince ?? .now()
+        calleesAwaitedSince = since
+        let timeout =
+            switch max(core.acquaintance, core.audience) {
+            case .complete: MonotonicTime.Duration.seconds(0)
+            case .unannounced: Limits.calleeAnnouncementTimeout
+            case .meeting: Limits.calleeMeetingTimeout
+            }
+        let deadline = since + .nanoseconds(Int64(timeout.nanoseconds))
+        calleesTimer?.cancel()
+        calleesTimer = nil
+        guard .now() < deadline else { return false }
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        calleesTimer = loop.scheduleTask(deadline: deadline) { bound.value.becomeReady() }
+        return true
+    }
+
+    /// The core has had input, which may end the wait.
+    func checkCallees() {
+        guard stage == .starting, let timer = calleesTimer else { return }
+        timer.cancel()
+        calleesTimer = nil
+        loop.assumeIsolated().execute { self.becomeReady() }
+    }
+}
+
+extension Limits {
+    /// What a program's start waits for the announcements of callees, and for sessions with those announced.
+    static let calleeAnnouncementTimeout = MonotonicTime.Duration.milliseconds(20)
+    static let calleeMeetingTimeout = MonotonicTime.Duration.milliseconds(500)
+}

@@ -1,0 +1,52 @@
+// From which address the program sees a client from outside, whether that came by a port of its own or by a gateway.
+
+import Identity
+import Primitives
+import Synchronization
+import Workloads
+
+/// One table for the port proxy's thread and the event loop.
+final class SharedSubstituteAddresses: Sendable {
+    private let table = Mutex(SubstituteAddresses())
+
+    func address(for client: IPAddress) -> IPAddress { table.withLock { $0.address(for: client) } }
+
+    var all: [(address: IPAddress, client: IPAddress)] { table.withLock { $0.all } }
+}
+
+struct ClientSources {
+    let isVeth: Bool
+    /// The workload's address; nil before its first certificate.
+    let own: IPAddress?
+    let substitutes: SharedSubstituteAddresses
+
+    /// Whether the workload can see a client by the address that it has.
+    func isSeenAsItself(_ client: Endpoint) -> Bool {
+        // The workload would take an address of the mesh's ranges for a peer's.
+        isVeth && client.address.isIPv4 && !client.address.isOfHostAlone
+            && ![MeshRange.original, MeshRange(containing: own?.v4 ?? 0)].contains(
+                MeshRange(containing: client.address.v4 ?? 0))
+    }
+
+    /// Nil where there is no such way for this client.
+    func way(for client: Endpoint, by route: PortProxyRoute, to port: UInt16) -> WorkloadRoute? {
+        switch route {
+        case .client:
+            guard isSeenAsItself(client) else { return nil }
+            var way = WorkloadRoute.own(PortProxyAddress.v4, from: client, to: port)
+            // A workload that was started without published ports lacks that address.
+            way.isOptional = true
+            return way
+        case .standIn:
+            return own.map {
+                .local($0, from: Endpoint(substitutes.address(for: client.address), client.port), to: port)
+            }
+        case .loopback:
+            let source = Endpoint(substitutes.address(for: client.address), client.port)
+            return .local(IPAddress(v4: 0x7F00_0001), from: source, to: port)
+        case .loopbackV6:
+            let loopback = IPAddress(high: 0, low: 1)
+            return .local(loopback, from: Endpoint(loopback, 0), to: port)
+        }
+    }
+}

@@ -1,0 +1,51 @@
+// Speaks for the state's thread while that one runs a command that takes long (`GroupKeepalive`).
+
+import Primitives
+import ReplicatedState
+import Transport
+
+/// `@unchecked Sendable`: everything is touched under `lock` only.
+final class StateKeepalive: @unchecked Sendable {
+    private let lock = ThreadLock()
+    private var pulse: GroupKeepalive?
+    /// Since when the state's thread has had no time to say anything itself.
+    private var busySince: MonotonicTime?
+    /// It waits for its disk.
+    private var isAtDisk = false
+
+    // MARK: On the state's thread
+
+    func leave(_ pulse: GroupKeepalive?) { lock.withLock { self.pulse = pulse } }
+
+    func begins(at now: MonotonicTime) {
+        lock.withLock {
+            if isAtDisk || busySince == nil { busySince = now }
+            isAtDisk = false
+        }
+    }
+
+    func awaitsDisk(at now: MonotonicTime) {
+        lock.withLock {
+            busySince = now
+            isAtDisk = true
+        }
+    }
+
+    /// The turn is over, and the thread waits for others to say something.
+    func ends() {
+        lock.withLock {
+            busySince = nil
+            isAtDisk = false
+        }
+    }
+
+    // MARK: On the process's first thread
+
+    /// What is to be said now, in the place of a thread that can't.
+    func due(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {
+        lock.withLock {
+            guard let pulse, let busySince else { return [] }
+            return pulse.messages(at: now, busySince: busySince, isAtDisk: isAtDisk)
+        }
+    }
+}

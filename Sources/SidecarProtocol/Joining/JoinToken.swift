@@ -1,0 +1,171 @@
+// What `mesh invite` prints and `mesh join` is given: where the inviting host is, which domain it is of, and a
+// secret that both ends know.
+//
+//   places     each a byte (version 1 in its upper half, then 8 where it is the last one, and its kind) and the
+//              place:  0 IPv4 · 1 IPv4, port · 2 IPv6 · 3 IPv6, port · 4 length, host name, port
+//   12 bytes   the beginning of the trust bundle's hash
+//   16 bytes   the secret
+//    4 bytes   CRC-32C of all before
+//
+// The secret opens the way in, once. The hash is for the joining host: even somebody else who has read the code
+// can't hand it a domain of their own.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct JoinToken: Hashable, Sendable {
+    package enum Address: Hashable, Sendable {
+        case endpoint(Endpoint)
+        case name(String, port: UInt16)
+    }
+
+    /// Where the inviting host's node listens, the best first.
+    package let addresses: [Address]
+    private let bundle: [UInt8]
+    package let secret: InvitationSecret
+
+    /// - Parameter addresses: one at least; those past `Limits.invitationEndpointsMaximum` are left out.
+    package init(addresses: [Address], bundle: TrustBundle, secret: InvitationSecret) {
+        self.addresses = Array(addresses.prefix(Limits.invitationEndpointsMaximum))
+        self.bundle = JoinToken.beginning(of: bundle)
+        self.secret = secret
+    }
+
+    /// Whether this is the bundle that the code was made with.
+    package func names(_ bundle: TrustBundle) -> Bool {
+        isEqualInConstantTime(self.bundle, JoinToken.beginning(of: bundle))
+    }
+
+    private static func beginning(of bundle: TrustBundle) -> [UInt8] {
+        Array(SHA256.hash(bundle.encoded).prefix(bundleBytes))
+    }
+
+    private static let bundleBytes = 12
+
+    // MARK: Bytes
+
+    package var encoded: [UInt8] {
+        var bytes: [UInt8] = []
+        for (index, address) in addresses.enumerated() {
+            let (kind, content) = address.encoded
+            bytes.append(JoinToken.version | (index == addresses.count - 1 ? Mark.last : 0) | kind)
+            bytes += content
+        }
+        bytes += bundle + secret.bytes
+        bytes.appendBigEndian(CRC32C.checksum(bytes))
+        return bytes
+    }
+
+    private static let version: UInt8 = 0x10
+
+    private enum Mark {
+        static let last: UInt8 = 8
+        static let kind: UInt8 = 7
+    }
+
+    package enum Refusal: Error, Equatable, Sendable {
+        /// It isn't as long as it must be; nil where too little is there to say how long that is.
+        case length(expected: Int?)
+        case checksum
+        case laterVersion
+        case malformed
+    }
+
+    package init(parsing bytes: [UInt8]) throws(Refusal) {
+        let (addresses, end) = try JoinToken.addresses(bytes)
+        let count = end + JoinToken.bundleBytes + InvitationSecret.byteCount + 4
+        guard bytes.count == count else { throw .length(expected: count) }
+        let sum = bytes[(count - 4)...].reduce(0) { $0 << 8 | UInt32($1) }
+        guard CRC32C.checksum(Array(bytes[..<(count - 4)])) == sum else { throw .checksum }
+        let secretStart = end + JoinToken.bundleBytes
+        self.addresses = addresses.compactMap { $0 }
+        bundle = Array(bytes[end..<secretStart])
+        secret = InvitationSecret(Array(bytes[secretStart..<(count - 4)]))!
+        guard self.addresses.count == addresses.count else { throw .malformed }
+    }
+
+    /// Before the checksum is looked at: how long the code is depends on them. A place that can't be is nil.
+    private static func addresses(_ bytes: [UInt8]) throws(Refusal) -> (places: [Address?], end: Int) {
+        var addresses: [Address?] = []
+        var start = 0
+        while addresses.count < Limits.invitationEndpointsMaximum {
+            guard start < bytes.count else { throw .length(expected: nil) }
+            let head = bytes[start]
+            guard head & 0xF0 == version else { throw addresses.isEmpty ? .laterVersion : .checksum }
+            guard let count = try Address.byteCount(head & Mark.kind, bytes[(start + 1)...]) else {
+                throw .checksum
+            }
+            guard bytes.count > start + count else { throw .length(expected: nil) }
+            addresses.append(Address(head & Mark.kind, Array(bytes[(start + 1)...(start + count)])))
+            start += 1 + count
+            if head & Mark.last != 0 { return (addresses, start) }
+        }
+        throw .checksum
+    }
+}
+
+extension JoinToken.Address {
+    /// Where a node listens unless it is told otherwise; a code leaves it out.
+    package static let usualPort: UInt16 = 7400
+
+    package var port: UInt16 {
+        switch self {
+        case .endpoint(let endpoint): endpoint.port
+        case .name(_, let port): port
+        }
+    }
+
+    fileprivate var encoded: (kind: UInt8, [UInt8]) {
+        let tail = [UInt8(port >> 8), UInt8(truncatingIfNeeded: port)]
+        switch self {
+        case .endpoint(let endpoint):
+            let family: UInt8 = endpoint.address.isIPv4 ? 0 : 2
+            let isUsual = endpoint.port == Self.usualPort
+            return (family + (isUsual ? 0 : 1), endpoint.address.bytes + (isUsual ? [] : tail))
+        case .name(let name, _): return (4, [UInt8(truncatingIfNeeded: name.utf8.count)] + name.utf8 + tail)
+        }
+    }
+
+    /// Of a place of this kind, without its first byte; nil for a kind that isn't known.
+    fileprivate static func byteCount(
+        _ kind: UInt8, _ rest: ArraySlice<UInt8>
+    ) throws(JoinToken.Refusal) -> Int? {
+        switch kind {
+        case 0...3: return (kind < 2 ? 4 : 16) + (kind % 2 == 0 ? 0 : 2)
+        case 4:
+            guard let length = rest.first else { throw .length(expected: nil) }
+            return 1 + Int(length) + 2
+        default: return nil
+        }
+    }
+
+    fileprivate init?(_ kind: UInt8, _ bytes: [UInt8]) {
+        let tail = bytes.suffix(2).reduce(0) { $0 << 8 | UInt16($1) }
+        if kind == 4 {
+            let name = String(decoding: bytes[1..<(bytes.count - 2)], as: UTF8.self)
+            guard NetworkLiteral.isHostName(name), tail != 0 else { return nil }
+            self = .name(name, port: tail)
+            return
+        }
+        let port = kind % 2 == 0 ? Self.usualPort : tail
+        guard port != 0, let address = IPAddress(Array(bytes.prefix(kind < 2 ? 4 : 16))) else { return nil }
+        self = .endpoint(Endpoint(address, port))
+    }
+}
+
+extension JoinToken.Address: CustomStringConvertible {
+    /// As `seeds` of a node's config file have it.
+    package var description: String {
+        switch self {
+        case .endpoint(let endpoint): "\(endpoint)"
+        case .name(let name, let port): "\(name):\(port)"
+        }
+    }
+}
+
+extension Limits {
+    package static let invitationEndpointsMaximum = 3
+    /// After it the code is of no use to anybody.
+    package static let invitationLife = MonotonicTime.Duration.seconds(600)
+}

@@ -1,0 +1,11 @@
+import Glibc
+
+package enum SharedDirectory {
+    /// Whether `path` leads to the directory `shared`, and another user than root owns that.
+    package static func isReached(_ shared: String, by path: String) -> Bool {
+        var own = stat()
+        var found = stat()
+        return stat(path, &own) == 0 && stat(shared, &found) == 0 && own.st_ino == found.st_ino
+            && own.st_dev == found.st_dev && own.st_uid != 0
+    }
+}

@@ -1,0 +1,93 @@
+// The changes of instances that have left this host. Volumes that their images declare are set aside, and the rest is removed.
+//
+// The runner renames an instance's changes to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` for the rest. A sweep that was
+// interrupted, or found the disk full, is continued by the next one.
+
+import Applications
+import Glibc
+import HostSupport
+import Identity
+import Images
+import Primitives
+import Workloads
+
+package enum OrphanedChanges {
+    package static func runIfNamed(_ words: [String]) {
+        guard words == [MeshPaths.orphanedChangesSubcommand] else { return }
+        let failures = sweep(.current())
+        for failure in failures { AgentLog.write(failure.description) }
+        exit(failures.isEmpty ? 0 : 1)
+    }
+
+    /// - Returns: a complaint for each directory that stays.
+    package static func sweep(_ paths: MeshPaths) -> [CommandError] {
+        func left() -> [String] {
+            entries(of: paths.imageChangesDirectory).filter { $0.hasPrefix(MeshPaths.leftChangesPrefix) }
+        }
+        guard !left().isEmpty, let lock = try? CopiedFile(paths.imageChangesDirectory, O_RDONLY) else {
+            return []
+        }
+        flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
+        return left().compactMap { name in
+            let directory = "\(paths.imageChangesDirectory)/\(name)"
+            let parts = name.split(separator: ".")
+            guard parts.count == 4,
+                let workload = try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
+            else { return nil }
+            do {
+                for program in [""] + entries(of: directory + "/programs") {
+                    try setVolumesAside(
+                        in: program.isEmpty ? directory : "\(directory)/programs/\(program)",
+                        of: (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload,
+                        paths)
+                }
+                _ = try UserNamespaceRun.removeTrees([directory], staysOnFileSystem: true)
+                return nil
+            } catch {
+                return CommandError(
+                    "the volumes of \(workload)'s image stay in \(directory): \(CommandError(error).what)",
+                    fix: "make room at \(paths.volumesDirectory), and type mesh volume list")
+            }
+        }
+    }
+
+    private static func setVolumesAside(in changes: String, of owner: WorkloadName, _ paths: MeshPaths) throws
+    {
+        let directories = entries(of: changes + "/volumes").map { "\(changes)/volumes/\($0)" }
+        // A link leads to a volume that has a name by now (`SharedVolumes`).
+        for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
+            let target = ImageStore(paths: paths).declaredTargets.first {
+                MeshPaths.imageVolume(at: $0, in: changes) == directory
+            }
+            let name = ComposeWorkload.ImageVolume(
+                owner: owner, target: target ?? String(directory.suffix(16))
+            )
+            .name
+            let volume = ManagedVolume("\(owner.namespace)/\(name.prefix(128))", in: paths)
+            let parent = FilePath.directory(of: volume.directory)
+            try PrivateDirectory.make(parent, in: paths)
+            let run = try UserNamespaceRun.run([
+                "sh", "-c", script, "sh", directory, volume.placeAside(paths), "\(parent)/.left",
+            ])
+            guard run.hasSucceeded else {
+                throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
+            }
+            for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
+        }
+    }
+
+    /// Moves `$1` to `$2`, unless it is empty. A copy to another disk is made at `$3`, so that no half of it is listed.
+    private static let script = """
+        set -e
+        rmdir -- "$1" 2>/dev/null && exit
+        [ "$(stat -c %d -- "$1")" != "$(stat -c %d -- "${2%/*}")" ] || exec mv -T -- "$1" "$2"
+        trap 'rm -rf -- "$3"' EXIT
+        rm -rf -- "$3"
+        cp -aT -- "$1" "$3"
+        sync -f "$3"
+        mv -T -- "$3" "$2"
+        sync -f "$2"
+        rm -rf -- "$1"
+        """
+}

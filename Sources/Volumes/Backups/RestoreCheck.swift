@@ -1,0 +1,204 @@
+// Starts a service on restored volumes, beside the real one, and waits until its health check passes.
+//
+// The trial has another name, no peers, no way out and no ports. It sees the host's directories read-only.
+
+import CLinuxShims
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Primitives
+import SystemIO
+import Workloads
+
+struct RestoreCheck {
+    private let spec: WorkloadSpec
+    private let name: WorkloadName
+    private let paths: MeshPaths
+
+    /// One for each member that has a check, and needs no other service.
+    static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
+        guard group.backups.first?.startsOnTrial == true,
+            let name = try? WorkloadName(
+                namespace: "mesh", name: "trial-" + VolumeRecords.key(of: group.volumes))
+        else { return [] }
+        return group.members.map(\.spec).filter {
+            !checks(of: $0).isEmpty && $0.needs.isEmpty && !$0.schedule.isSet
+        }
+        .map { RestoreCheck(spec: $0, name: name, paths: paths) }
+    }
+
+    private static func checks(of spec: WorkloadSpec) -> [HealthCheck] {
+        ([spec.health, spec.readiness?.check] + spec.checks.flatMap { [$0.health, $0.readiness] }).compactMap
+        { $0 }
+    }
+
+    /// Waits until the real services are well, for as long as their checks allow.
+    static func awaitOriginals(of group: VolumeGroup, _ paths: MeshPaths) {
+        for spec in group.members.map(\.spec)
+        where !VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty {
+            _ = RestoreCheck(spec: spec, name: spec.workload, paths: paths).illness {
+                VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty
+            }
+        }
+    }
+
+    /// - Parameter tree: holds the restored volumes under their names, and holds them again afterwards.
+    func run(on tree: String) throws {
+        guard let original = spec.readConfiguration() else {
+            throw CommandError("the config of \(spec.workload) can't be read", fix: "apply it again")
+        }
+        var sources: Set<String> = []
+        for case .named(let volume) in original.images.flatMap(\.volumes).map(\.source) {
+            sources.insert(volume)
+        }
+        let volumes = sources.sorted()
+        let places = volumes.indices.map { paths.volumeDirectory("\(name.name)-\($0)", of: name.namespace) }
+        // A trial that was killed has left them.
+        _ = try UserNamespaceRun.removeTrees(places)
+        defer { _ = try? UserNamespaceRun.removeTrees(places) }
+        var lent: [(place: String, home: String)] = []
+        defer {
+            for (place, home) in lent { _ = try? UserNamespaceRun.run(["mv", "-T", "--", place, home]) }
+        }
+        for (volume, place) in zip(volumes, places) {
+            try PrivateDirectory.make(FilePath.directory(of: place), in: paths)
+            // The others are small files that came with the order.
+            let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
+            let source =
+                isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)
+            let run = try UserNamespaceRun.run(
+                (isRestored ? ["mv"] : ["cp", "-a"]) + ["-T", "--", source, place])
+            guard run.hasSucceeded else {
+                throw CommandError(
+                    "the backup lacks the volume \(volume)", fix: "make another: mesh volume backup \(volume)"
+                )
+            }
+            if isRestored { lent.append((place, source)) }
+        }
+        let file = FilePath.directory(of: tree) + "/trial.yaml"
+        try KeyFiles.replace(file, Array(YAMLText.file(isolated(original, volumes)).utf8))
+        try launch(file)
+    }
+
+    /// Takes over only the settings that reach nothing outside of the workload.
+    private func isolated(_ original: WorkloadConfiguration, _ volumes: [String]) -> WorkloadConfiguration {
+        func redirect(_ image: inout ImageSettings) {
+            for (index, volume) in image.volumes.enumerated() {
+                switch volume.source {
+                case .named(let source):
+                    image.volumes[index].source = .named(
+                        "\(name.name)-\(volumes.firstIndex(of: source) ?? 0)")
+                case .path: image.volumes[index].isReadOnly = true
+                case .memory: continue
+                }
+            }
+        }
+        var trial = WorkloadConfiguration(workload: name)
+        trial.command = original.command
+        trial.user = original.user
+        trial.image = original.image
+        trial.programs = original.programs
+        trial.ends = original.ends
+        trial.limits = original.limits
+        if !trial.image.name.isEmpty, trial.image.hostName.isEmpty {
+            trial.image.hostName = spec.workload.name
+        }
+        redirect(&trial.image)
+        for index in trial.programs.indices { redirect(&trial.programs[index].image) }
+        return trial
+    }
+
+    private func launch(_ file: String) throws {
+        let words = [try ProgramSearch.installed("mesh-launch"), "--config", file]
+        let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
+        let child = try Child {
+            for variable in spec.inheritedEnvironment + spec.environment + places { putenv(strdup(variable)) }
+            if chdir(spec.directory) == 0 { execv(words[0], words.map { strdup($0) } + [nil]) }
+            return false
+        }
+        defer { child.end() }
+        guard let failure = illness(unless: { child.status != nil }) else { return }
+        throw CommandError(
+            "\(spec.workload) doesn't start from its backup: \(child.status == nil ? failure : child.lastOutput)",
+            fix:
+                "older backups stay for now; if it can't start without its network or the host's directories, write trial: files"
+        )
+    }
+
+    /// - Returns: nil once all checks have passed; else the last output of the one that hasn't.
+    private func illness(unless hasEnded: () -> Bool) -> String? {
+        for check in RestoreCheck.checks(of: spec) {
+            let duration =
+                check.startPeriod.milliseconds + UInt64(check.retries) * check.interval.milliseconds
+            let deadline = monotonicMilliseconds() + 120_000 + Int(clamping: duration)
+            while let illness = ask(check) {
+                guard !hasEnded(), monotonicMilliseconds() < deadline else {
+                    return "its check fails: \(illness)"
+                }
+                usleep(500_000)
+            }
+        }
+        return nil
+    }
+
+    private func ask(_ check: HealthCheck) -> String? {
+        let child = try? Child {
+            let socket = try OrdersSocket(of: name.description, in: paths)
+            var run = try OrderedRun(check.order, isInteractive: false, at: socket)
+            return try run.run() == .program(waitStatus: 0)
+        }
+        guard let child else { return "no process can be started" }
+        defer { child.end() }
+        child.wait(milliseconds: Int(clamping: check.timeout.milliseconds))
+        return child.status == 0 ? nil : child.lastOutput
+    }
+}
+
+/// A forked process whose output is kept. It ends with its parent.
+private final class Child {
+    private let process: pid_t
+    private let output = mesh_memory_file("output")
+    private var waitStatus: Int32?
+
+    init(_ body: () throws -> Bool) throws {
+        let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) { [output] in
+            dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
+            for stream in [STDOUT_FILENO, STDERR_FILENO] { dup2(output, stream) }
+            do { return try body() ? 0 : 1 } catch { StandardError.write(CommandError(error).what + "\n") }
+            return 1
+        }
+        guard let child else {
+            throw CommandError("no process can be started: \(errorText(errno))", fix: "see mesh check")
+        }
+        process = child
+    }
+
+    /// Nil while it runs.
+    var status: Int32? {
+        var status: Int32 = 0
+        if waitStatus == nil, waitpid(process, &status, WNOHANG) == process { waitStatus = status }
+        return waitStatus
+    }
+
+    var lastOutput: String {
+        lseek(output, max(0, lseek(output, 0, SEEK_END) - 4_096), SEEK_SET)
+        let bytes = (try? FileContent.read(output, named: "output", atMost: 4_096)) ?? []
+        return String(ImageToolErrors.lastOutput(String(decoding: bytes, as: UTF8.self)).prefix(200))
+    }
+
+    func wait(milliseconds: Int) {
+        let begin = monotonicMilliseconds()
+        while status == nil, monotonicMilliseconds() - begin < milliseconds { usleep(20_000) }
+    }
+
+    func end() {
+        for signal in [SIGTERM, SIGKILL] where status == nil {
+            kill(process, signal)
+            wait(milliseconds: 5_000)
+        }
+        close(output)
+    }
+}

@@ -1,0 +1,96 @@
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Workloads
+
+/// A directory that mesh keeps for the workloads of one namespace: `shop/data`.
+package struct ManagedVolume {
+    package let namespace: String
+    package let name: String
+    package let directory: String
+
+    package init(namespace: String, name: String, directory: String) {
+        self.namespace = namespace
+        self.name = name
+        self.directory = directory
+    }
+
+    package var title: String { "\(namespace)/\(name)" }
+
+    package static func all(in paths: MeshPaths) -> [ManagedVolume] {
+        let root = paths.state + "/volumes"
+        return entries(of: root).filter { !$0.hasPrefix(".") }.flatMap { namespace in
+            entries(of: "\(root)/\(namespace)").filter { !$0.hasPrefix(".") }.map {
+                ManagedVolume(namespace: namespace, name: $0, directory: "\(root)/\(namespace)/\($0)")
+            }
+        }
+    }
+
+    /// `data` where one namespace has it, else `shop/data`.
+    package static func named(_ text: String, in paths: MeshPaths) throws(CommandError) -> ManagedVolume {
+        let all = all(in: paths)
+        let found = all.filter { $0.title == text || $0.name == text }
+        guard let volume = found.first else {
+            let near = Spelling.nearest(to: text, among: all.map(\.title))
+            throw CommandError(
+                "there is no volume \"\(text)\"",
+                fix: near.map { "did you mean \($0)?" } ?? "mesh volume list shows those that there are")
+        }
+        guard found.count == 1 else {
+            throw CommandError(
+                "\"\(text)\" means several volumes",
+                fix: "use one of: \(found.map(\.title).joined(separator: ", "))")
+        }
+        return volume
+    }
+
+    /// Managed workloads that have it, and whether they run.
+    package func users(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
+        kept.filter { workload in
+            guard workload.workload.namespace == namespace,
+                let spec = WorkloadSpec.kept(workload.workload, in: paths),
+                let configuration = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
+                    .configuration
+            else { return false }
+            return configuration.image.volumes.contains { $0.source == .named(name) }
+        }
+    }
+
+    package func refuseRunning(_ directories: MeshDirectories) throws(CommandError) {
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return }
+        let running = users(try runner.list(), in: directories.paths).filter { $0.process != 0 }.map(
+            \.workload.description)
+        guard running.isEmpty else {
+            throw CommandError(
+                "\(title) is in use by \(running.joined(separator: ", "))",
+                fix: "mesh stop \(running.joined(separator: " ")) first")
+        }
+    }
+
+    /// Whether its owner has made it a link to a directory, as on a larger disk.
+    package var isLinked: Bool {
+        FileStatus(directory, followsLink: false)?.isLink == true
+            && FileStatus(directory)?.isDirectory == true
+    }
+
+    /// A backup would lack the volume without a word.
+    package func refuseBrokenLink() throws(CommandError) {
+        guard FileStatus(directory) == nil else { return }
+        throw CommandError("\(title) is a link that leads nowhere", fix: "mount the disk behind \(directory)")
+    }
+
+    /// What is mounted there is another disk of somebody's, and no part of a volume that is replaced or removed.
+    package func refuseMounted() throws(CommandError) {
+        guard let parent = realpath(FilePath.directory(of: directory), nil) else { return }
+        defer { free(parent) }
+        let place = String(cString: parent) + "/" + name
+        let table = (try? FileContent.read("/proc/self/mountinfo", atMost: 16 << 20)) ?? []
+        guard
+            let mounted = MountTable.places(table).first(where: { $0 == place || $0.hasPrefix(place + "/") })
+        else { return }
+        throw CommandError(
+            "another disk is mounted at \(mounted), which mesh leaves as it is", fix: "umount it first")
+    }
+}

@@ -1,0 +1,184 @@
+// How many of a workload there are to be, and on which hosts. Nothing here concerns a launch.
+
+import Primitives
+
+package struct PlacementSettings: Hashable, Sendable {
+    package enum Count: Hashable, Sendable {
+        case number(UInt64)
+        /// One on each host that may have it.
+        case eachHost
+    }
+
+    /// What each instance is reckoned to need, so that no host is asked for more than it has.
+    package struct Reserve: Hashable, Sendable {
+        /// In bytes.
+        package var memory: UInt64 = 0
+        /// In thousandths of a processor.
+        package var processors: UInt64 = 0
+
+        package init() {}
+    }
+
+    /// `disk=ssd`, `disk!=ssd`, `host=a`.
+    package struct Condition: Hashable, Sendable {
+        package var label: String
+        package var value: String
+        package var isWanted: Bool
+
+        package init(label: String, value: String, isWanted: Bool) {
+            self.label = label
+            self.value = value
+            self.isWanted = isWanted
+        }
+
+        package var spelling: String { "\(label)\(isWanted ? "=" : "!=")\(value)" }
+    }
+
+    package var count = Count.number(1)
+    /// Where their number goes by their work; `count` is then the least of them.
+    package var range: InstanceRange?
+    /// How many stay ready whatever is changed or moved.
+    package var budget: InstanceBudget?
+    package var reserve = Reserve()
+    package var conditions: [Condition] = []
+    /// A changed one ends before the next begins, though two could run side by side.
+    package var endsFirst = false
+    /// It must never run twice, not for a moment either.
+    package var isExclusive = false
+    /// The only host that runs it, where it is exclusive; named when it is applied.
+    package var home = ""
+    /// What becomes of the data in its volumes.
+    package var data = DataSettings()
+    /// When the tags of its images are looked up, and followed to newer images.
+    package var update = Schedule()
+    /// The names by which every host serves it to browsers.
+    package var sites: [Site] = []
+
+    package init() {}
+}
+
+extension PlacementSettings {
+    /// One of the texts of `instances`: `3`, `each-host`, or one of a range.
+    package mutating func readInstances(_ text: String) throws(ConfigurationError) {
+        let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
+        guard parts.count == 2 else {
+            count = try ConfigurationGrammar.instances(text)
+            range = nil
+            return
+        }
+        var own = range ?? InstanceRange()
+        try own.read(parts[0], parts[1])
+        count = .number(own.least)
+        range = own
+    }
+}
+
+extension ConfigurationGrammar {
+    package static func instances(_ text: String) throws(ConfigurationError) -> PlacementSettings.Count {
+        let word = text.lowercased()
+        if word == "each-host" || word == "global" { return .eachHost }
+        guard let number = UInt64(text), number <= Limits.instancesMaximum else {
+            throw ConfigurationError(
+                "instances \"\(text)\" isn't a number up to \(Limits.instancesMaximum)",
+                fix: "write 3, or each-host for one on every host")
+        }
+        return .number(number)
+    }
+
+    /// `memory=512MiB` or `processors=0.5`.
+    package static func reserve(
+        _ text: String, into reserve: inout PlacementSettings.Reserve
+    ) throws(ConfigurationError) {
+        let fix = "write {memory: 512MiB, processors: 0.5}"
+        let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
+        guard parts.count == 2 else { throw ConfigurationError("\"\(text)\" reserves nothing", fix: fix) }
+        switch parts[0].lowercased() {
+        case "memory":
+            guard let bytes = bytes(parts[1]), bytes <= 0x1p60 else {
+                throw ConfigurationError("\"\(parts[1])\" is no amount of memory", fix: fix)
+            }
+            reserve.memory = UInt64(bytes)
+        case "processors", "cpus", "cpu":
+            let isMilli = parts[1].hasSuffix("m")
+            guard let count = Double(isMilli ? String(parts[1].dropLast()) : parts[1]),
+                (0...100_000).contains(count)
+            else { throw ConfigurationError("\"\(parts[1])\" is no number of processors", fix: fix) }
+            reserve.processors = UInt64((isMilli ? count : count * 1_000).rounded())
+        default: throw ConfigurationError("\"\(parts[0])\" can't be reserved", fix: fix)
+        }
+    }
+
+    /// `disk=ssd`, `disk!=ssd`; a name alone is a host's, and `!a` every other one.
+    package static func condition(_ text: String) throws(ConfigurationError) -> PlacementSettings.Condition {
+        let fix = "write a host's name, !NAME for every other one, or LABEL=VALUE"
+        var text = text
+        var isWanted = true
+        if text.hasPrefix("!") {
+            isWanted = false
+            text.removeFirst()
+        }
+        var label = "host"
+        if let end = text.firstIndex(of: "=") {
+            label = text[..<end].filter { $0 != " " }
+            text = String(text[text.index(after: end)...].drop { $0 == " " || $0 == "=" })
+            if label.hasSuffix("!") {
+                label.removeLast()
+                isWanted.toggle()
+            }
+        }
+        let isPlain = { (text: String) in
+            (1...128).contains(text.utf8.count)
+                && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_./".utf8.contains($0) }
+        }
+        guard isPlain(label), isPlain(text) else {
+            throw ConfigurationError("\"\(text)\" says no host", fix: fix)
+        }
+        return PlacementSettings.Condition(label: label, value: text, isWanted: isWanted)
+    }
+}
+
+extension Limits {
+    package static let instancesMaximum: UInt64 = 1_000
+}
+
+// MARK: - Encoding
+
+extension PlacementSettings {
+    package var item: CBOR {
+        let number: CBOR = if case .number(let number) = count { .unsigned(number) } else { .null }
+        let parts: [CBOR] = [
+            number, .unsigned(reserve.memory), .unsigned(reserve.processors),
+            .texts(conditions.map(\.spelling)),
+        ]
+        let updates = update != Schedule() || !sites.isEmpty
+        let isLonger = range != nil || budget != nil || data != DataSettings() || updates
+        guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
+        // Earlier versions read no further.
+        var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
+        if data != DataSettings() || updates { later.append(data.item) }
+        if updates { later.append(update == Schedule() ? .null : update.item) }
+        // As bytes, since answers that hold this are nested as deep as readers permit.
+        if !sites.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
+        return .array(parts + [.bool(endsFirst), .bool(isExclusive), .text(home)] + later)
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "instances", atLeast: 4)
+        count = fields[0] == .null ? .eachHost : .number(try fields.unsigned(0))
+        reserve.memory = try fields.unsigned(1)
+        reserve.processors = try fields.unsigned(2)
+        try fields.require(fields[3]?.asArray != nil)
+        conditions = try fields.texts(3, "hosts", as: ConfigurationGrammar.condition)
+        guard let home = fields[6]?.asText else { return }
+        endsFirst = fields.isTrue(4)
+        isExclusive = fields.isTrue(5)
+        self.home = home
+        guard fields.has(8) else { return }
+        range = try fields.unlessNull(7, as: InstanceRange.init)
+        budget = try fields.unlessNull(8, as: InstanceBudget.init)
+        data = try fields.unlessNull(9, as: DataSettings.init) ?? DataSettings()
+        update = try fields.unlessNull(10, as: Schedule.init) ?? Schedule()
+        guard let bytes = fields[11]?.asBytes else { return }
+        sites = try CBOR(canonical: bytes).asArray?.compactMap(Site.init) ?? []
+    }
+}

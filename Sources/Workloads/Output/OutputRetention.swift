@@ -1,0 +1,82 @@
+// `log: 10mb`: how much is kept of what a program without a terminal says.
+
+import Primitives
+
+package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
+    /// What a file may hold before the next one begins.
+    package var bytes: UInt64
+    /// Files beside each other, the one that is written among them.
+    package var files: UInt64
+
+    package init(bytes: UInt64 = 20 << 20, files: UInt64 = 5) {
+        self.bytes = bytes
+        self.files = files
+    }
+
+    /// As the configuration has it.
+    package var description: String {
+        let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")] as [(UInt64, String)]
+        let unit = units.first { bytes % (1 << $0.0) == 0 }
+        let size = unit.map { "\(bytes >> $0.0)\($0.1)" } ?? "\(bytes)"
+        return size + (files == OutputRetention().files ? "" : ",keep=\(files)")
+    }
+}
+
+extension ConfigurationGrammar {
+    /// `10mb`, `10mb,keep=3`, `file` for the usual size, or `none`.
+    package static func outputKeeping(_ text: String) throws(ConfigurationError) -> OutputRetention? {
+        let fix = "write 10mb, 10mb,keep=3, file or none"
+        let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+        var keeping = OutputRetention()
+        switch parts[0] {
+        case "none", "no", "off", "false":
+            guard parts.count == 1 else {
+                throw ConfigurationError("\"\(text)\" keeps files of no log", fix: fix)
+            }
+            return nil
+        case "file", "yes", "on", "true", "json-file", "local": break
+        default:
+            guard let bytes = bytes(parts[0]) else {
+                throw ConfigurationError("\"\(text)\" is no size of a log", fix: fix)
+            }
+            guard bytes >= Double(Limits.outputBytesMinimum), bytes <= Double(Limits.outputBytesMaximum)
+            else {
+                throw ConfigurationError(
+                    "a log's file can't have \(parts[0])",
+                    fix:
+                        "write \(Limits.outputBytesMinimum >> 10)KiB to \(Limits.outputBytesMaximum >> 40)TiB"
+                )
+            }
+            keeping.bytes = UInt64(bytes)
+        }
+        for option in parts.dropFirst() {
+            guard option.hasPrefix("keep=") || option.hasPrefix("max-file="),
+                let count = UInt64(option.drop { $0 != "=" }.dropFirst()),
+                (1...Limits.outputFilesMaximum).contains(count)
+            else {
+                throw ConfigurationError(
+                    "\"\(option)\" isn't known of a log",
+                    fix: "write keep=3: the number of files, 1 to \(Limits.outputFilesMaximum)")
+            }
+            keeping.files = count
+        }
+        return keeping
+    }
+}
+
+extension OutputRetention {
+    var item: CBOR { .array([.unsigned(bytes), .unsigned(files)]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "log")
+        bytes = try fields.unsigned(0, in: Limits.outputBytesMinimum...Limits.outputBytesMaximum)
+        files = try fields.unsigned(1, in: 1...Limits.outputFilesMaximum)
+    }
+}
+
+extension Limits {
+    /// What a file of a workload's log may be given, in bytes: some whole lines at least.
+    package static let outputBytesMinimum: UInt64 = 64 << 10
+    package static let outputBytesMaximum: UInt64 = 1 << 40
+    package static let outputFilesMaximum: UInt64 = 100
+}

@@ -1,0 +1,44 @@
+// Addresses by which the workload sees clients whose own can't be used inside it: those of 127.0.0.1, of IPv6, of UDP,
+// and all of them on `slirp`. They lie in 198.19.255.0/24 whatever the mesh's range is, so that programs don't take them for
+// private ones, and trust them.
+
+import Identity
+import Primitives
+
+package struct SubstituteAddresses: Sendable {
+    /// 198.19.255.0
+    package static let base: UInt32 = 0xC613_FF00
+    package static let count = 254
+
+    private var numbers: [IPAddress: Int] = [:]
+    private var clients: [(address: IPAddress, lastUse: UInt64)] = []
+    private var uses: UInt64 = 0
+
+    package init() {}
+
+    /// The client's own one for as long as it is among the last 254 that came; then another's.
+    package mutating func address(for client: IPAddress) -> IPAddress {
+        uses += 1
+        if let number = numbers[client] {
+            clients[number].lastUse = uses
+            return SubstituteAddresses.address(number)
+        }
+        var number = clients.count
+        if number < SubstituteAddresses.count {
+            clients.append((client, uses))
+        } else {
+            number = clients.indices.min { clients[$0].lastUse < clients[$1].lastUse } ?? 0
+            numbers[clients[number].address] = nil
+            clients[number] = (client, uses)
+        }
+        numbers[client] = number
+        return SubstituteAddresses.address(number)
+    }
+
+    /// Each address in use, and whom it stands for.
+    package var all: [(address: IPAddress, client: IPAddress)] {
+        clients.enumerated().map { (SubstituteAddresses.address($0.offset), $0.element.address) }
+    }
+
+    private static func address(_ number: Int) -> IPAddress { IPAddress(v4: base + UInt32(number) + 1) }
+}

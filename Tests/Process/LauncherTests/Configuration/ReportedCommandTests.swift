@@ -1,0 +1,24 @@
+import Primitives
+import Testing
+
+@testable import Launcher
+
+@Suite("The command as others are told of it")
+struct ReportedCommandTests {
+    @Test("at the limit it is told as it is, and one byte longer by its beginning and hash")
+    func limit() {
+        let longest = String(repeating: "a", count: Limits.toldCommandBytesMaximum - 3)
+        #expect(ReportedCommand.of([SystemText("x"), SystemText(longest)]) == ["x", longest])
+        let told = ReportedCommand.of([SystemText("x"), SystemText(longest + "b")])
+        #expect(told.count == 3 && told[0] == "x" && told[2].contains("2 words"))
+        #expect(told.joined().utf8.count < Limits.toldCommandBeginningBytes + 200)
+        #expect(told != ReportedCommand.of([SystemText("x"), SystemText(longest + "c")]))
+    }
+
+    @Test("commands that differ in bytes that aren't text are told apart")
+    func otherBytes() {
+        let told = [0xE9, 0xE8].map { ReportedCommand.of([SystemText("cat"), SystemText([0x61, $0])]) }
+        #expect(told[0] != told[1])
+        #expect(told[0].prefix(2) == ["cat", "a\u{FFFD}"])
+    }
+}

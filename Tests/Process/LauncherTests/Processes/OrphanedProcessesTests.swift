@@ -1,0 +1,27 @@
+import Testing
+
+@testable import Launcher
+
+@Suite("Processes that a program leaves behind")
+struct OrphanedProcessesTests {
+    private func text(_ program: String, _ names: String..., isDetached: Bool = true) -> String {
+        let left = OrphanedProcesses(program: program)
+        return left.text(left.missed(of: names.map { .init(name: $0, isDetached: isDetached) })) ?? ""
+    }
+
+    @Test("a known server comes with what keeps it in the foreground")
+    func advice() {
+        #expect(
+            text("/usr/sbin/nginx", "nginx", "nginx", "nginx")
+                == "3 processes that nginx left behind (nginx) ended with it, since a workload ends with its first "
+                + "process; keep nginx in the foreground: nginx -g 'daemon off;'")
+        #expect(text("start.sh", "sshd").hasSuffix("keep sshd in the foreground: sshd -D"))
+        #expect(text("ssh-agent", "ssh-agent").hasSuffix("ssh-agent -D"))
+    }
+
+    @Test("a shell's job is to be waited for, and an agent isn't missed")
+    func others() {
+        #expect(text("sh", "redis-server", isDetached: false).hasSuffix("let sh wait for it"))
+        #expect(text("gpg", "gpg-agent").isEmpty && text("sh").isEmpty)
+    }
+}

@@ -1,0 +1,28 @@
+import Primitives
+import SidecarLogic
+import Testing
+
+@Suite struct SlirpClockTests {
+    /// What libslirp makes of it.
+    func milliseconds(_ elapsed: MonotonicTime.Duration) -> UInt32 {
+        UInt32(truncatingIfNeeded: SlirpClock.reading(after: elapsed) / 1_000_000)
+    }
+
+    @Test("the end of a UDP socket, four minutes ahead, is always later than now")
+    func expiry() {
+        let days = { (count: UInt64) in MonotonicTime.Duration.seconds(count * 86_400) }
+        for minute in 0..<(200 * 1_440 as UInt64) {
+            let now = milliseconds(.seconds(minute * 60 + 7))
+            #expect(now &+ 240_000 > now && now > 0)
+        }
+        #expect(milliseconds(days(100)) > 0)
+    }
+
+    @Test("four of its minutes are five")
+    func speed() {
+        let start = milliseconds(.seconds(1_000))
+        #expect(milliseconds(.seconds(1_300)) - start == 240_000)
+        #expect(SlirpClock.wait(400) == 500 && SlirpClock.wait(1) == 2 && SlirpClock.wait(0) == 0)
+        #expect(SlirpClock.wait(.max) == .max)
+    }
+}
