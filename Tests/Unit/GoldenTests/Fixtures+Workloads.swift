@@ -165,7 +165,7 @@ extension Fixtures {
             $0.environment = ["A=1"]
             $0.inheritedEnvironment = ["B=2"]
             $0.restart = .never
-            $0.timeout = .seconds(7)
+            $0.stopTimeout = .seconds(7)
             $0.preparation = preparation
             $0.keepsLog = true
             $0.health = checks[0]
