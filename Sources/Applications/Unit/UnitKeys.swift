@@ -1,6 +1,5 @@
 // What becomes of the keys that a reader doesn't take: each is told, but for those that say nothing about a run.
 
-
 enum UnitKeys {
     /// One for each reason, which names its keys with their lines.
     static func notes(_ entries: [UnitFile.Entry]) -> [FileNote] {
