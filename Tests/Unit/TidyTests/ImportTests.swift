@@ -124,7 +124,7 @@ struct ImportTests {
         for file in SourceTree.sources
         where file.parts[1] != "MeshCommand" && !mains.contains(where: { file.parts.last == $0 + ".swift" }) {
             for call in ["StandardOutput.write", "StandardError.write"] where file.text.contains(call) {
-                Issue.record("\(file.path): return an Answer or use Notices, in place of \(call)")
+                Issue.record("\(file.path): return a CommandOutput or use Notices, in place of \(call)")
             }
         }
     }
