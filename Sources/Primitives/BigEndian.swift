@@ -1,4 +1,4 @@
-// Numbers as the wire and the files have them: the highest byte first.
+// Big-endian numbers, as used on the wire and in files.
 
 extension UnsafeRawBufferPointer {
     /// The number at `offset`, which the caller has made sure is there.

@@ -25,7 +25,7 @@ package enum CRC32C {
         bytes.withUnsafeBytes { checksum($0, after: prefix) }
     }
 
-    /// The eight tables stand one behind the other; the first is that of a byte's own.
+    /// The eight tables are concatenated; the first is the ordinary single-byte table.
     private static func slice(_ word: UInt64, _ tables: UnsafeBufferPointer<UInt32>) -> UInt32 {
         let low = tables[1792 &+ Int(word & 255)] ^ tables[1536 &+ Int(word >> 8 & 255)]
         let second = tables[1280 &+ Int(word >> 16 & 255)] ^ tables[1024 &+ Int(word >> 24 & 255)]

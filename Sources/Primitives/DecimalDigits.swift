@@ -4,7 +4,7 @@ extension UInt64 {
 
     /// Writes the number in decimal, with zeros in front up to `width`. Much quicker than `String(_:)`.
     ///
-    /// - Returns: the place behind the last digit.
+    /// - Returns: the position after the last digit.
     @inline(__always)
     package func writeDigits(
         into text: UnsafeMutableBufferPointer<UInt8>, at start: Int = 0, width: Int = 1

@@ -15,7 +15,7 @@ package struct GlobPattern: Sendable {
         guard !text.isEmpty else { return pattern.isEmpty }
         var position = 0
         var index = 0
-        // Where to go on when what follows the last `*` doesn't match: that pattern, one byte later.
+        // Where to backtrack if the pattern after the last `*` doesn't match: the same pattern, one byte later.
         var retry: (position: Int, index: Int)?
         while index < text.count {
             if position < pattern.count, pattern[position] == UInt8(ascii: "*") {
@@ -38,7 +38,7 @@ package struct GlobPattern: Sendable {
         return position == pattern.count
     }
 
-    /// The place after the one at `position`, if that matches the byte.
+    /// The pattern position after the element at `position`, if that element matches the byte.
     private func step(_ index: Int, _ byte: UInt8, _ ignoringCase: Bool) -> Int? {
         func fold(_ byte: UInt8) -> UInt8 { ignoringCase ? byte.lowercased : byte }
         switch pattern[index] {

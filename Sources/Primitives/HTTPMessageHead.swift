@@ -7,7 +7,7 @@ package struct HTTPMessageHead: Equatable, Sendable {
     package typealias Parts = (lines: [UInt8], rest: ArraySlice<UInt8>)
 
     package let startLine: String
-    /// By their names in lower case. The last field of a name counts.
+    /// The fields by lower-case name. If a name repeats, the last field wins.
     package private(set) var fields: [String: String] = [:]
     /// Whether a line lacks the name or the colon.
     package private(set) var hasMalformedField = false

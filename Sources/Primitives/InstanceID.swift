@@ -1,4 +1,4 @@
-/// One run of a workload: 16 random bytes.
+/// Identifies one run of a workload: 16 random bytes.
 package struct InstanceID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 

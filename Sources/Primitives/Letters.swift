@@ -1,4 +1,4 @@
 extension UInt8 {
-    /// Of an ASCII capital its small letter; every other byte as it is.
+    /// The lower-case form of an ASCII capital; any other byte unchanged.
     package var lowercased: UInt8 { self >= 0x41 && self <= 0x5A ? self | 0x20 : self }
 }

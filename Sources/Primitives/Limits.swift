@@ -3,6 +3,6 @@
 package enum Limits {
     /// Levels below the outermost item of a CBOR encoding.
     package static let cborDepthMaximum = 8
-    /// One gossip message: a frame of one record.
+    /// The size of a gossip message: a frame of one record.
     package static let stateMessageBytesMaximum = 60_000
 }

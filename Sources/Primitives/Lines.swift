@@ -2,7 +2,7 @@
 // at "\n" finds no line there.
 
 extension StringProtocol {
-    /// Its lines without their ends, the empty ones too.
+    /// The text's lines without line endings, including empty lines.
     package var lines: [SubSequence] {
         split(omittingEmptySubsequences: false) { $0.isLineEnd }
     }

@@ -1,2 +1,2 @@
-/// How much a line of a log matters; the shells turn it into their logger's own.
+/// The severity of a log line; the shells map it to their logger's levels.
 package enum LogLevel: String, Hashable, Sendable { case debug, info, notice, warning, error }

@@ -1,4 +1,4 @@
-/// What all programs of one installation call themselves.
+/// The release that all programs of one installation belong to.
 package enum Release {
     package static let version = "0.2.0"
 }

@@ -1,7 +1,7 @@
 // Searching without the standard library's string processing, which brings its regular expressions into each process that uses it.
 
 extension Collection where Element: Equatable {
-    /// Where `part` first stands. In time of at most `part` × `self`, so for short parts.
+    /// The first occurrence of `part`. Takes O(`part` × `self`) time, so use it for short parts.
     package func range(ofFirst part: some Collection<Element>) -> Range<Index>? {
         var start = startIndex
         while !self[start...].starts(with: part) {
@@ -11,7 +11,7 @@ extension Collection where Element: Equatable {
         return start..<index(start, offsetBy: part.count)
     }
 
-    /// Each place of `part`, without overlaps.
+    /// All non-overlapping occurrences of `part`.
     package func ranges(ofEach part: some Collection<Element>) -> [Range<Index>] {
         var found: [Range<Index>] = []
         while !part.isEmpty, let next = self[(found.last?.upperBound ?? startIndex)...].range(ofFirst: part) {
@@ -22,7 +22,7 @@ extension Collection where Element: Equatable {
 
     package func includes(_ part: some Collection<Element>) -> Bool { range(ofFirst: part) != nil }
 
-    /// All of it where it begins otherwise.
+    /// Returns the whole collection if it doesn't begin with the prefix.
     package func dropping(prefix: some Collection<Element>) -> SubSequence {
         dropFirst(starts(with: prefix) ? prefix.count : 0)
     }

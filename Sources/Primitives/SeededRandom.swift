@@ -1,5 +1,4 @@
-/// SplitMix64 (Steele, Lea, Flood 2014): one seed gives one sequence, on every machine. For choices that nobody has to be kept
-/// from guessing.
+/// SplitMix64 (Steele, Lea, Flood 2014): one seed gives one sequence, on every machine. Only for choices that may be predictable.
 package struct SeededRandom: RandomNumberGenerator, Sendable {
     private var state: UInt64
 

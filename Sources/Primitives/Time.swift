@@ -14,7 +14,7 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
         MonotonicTime(nanoseconds: time.nanoseconds &+ duration.nanoseconds)
     }
 
-    /// The span from `earlier` to `later`; zero where they stand the other way round.
+    /// The duration from `earlier` to `later`; zero if they are reversed.
     @inlinable package static func - (later: MonotonicTime, earlier: MonotonicTime) -> Duration {
         Duration(nanoseconds: later > earlier ? later.nanoseconds - earlier.nanoseconds : 0)
     }
@@ -32,7 +32,7 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
         @inlinable package static func < (left: Duration, right: Duration) -> Bool {
             left.nanoseconds < right.nanoseconds
         }
-        /// Stops at the end of the scale.
+        /// Saturates instead of overflowing.
         @inlinable package static func + (left: Duration, right: Duration) -> Duration {
             let (sum, over) = left.nanoseconds.addingReportingOverflow(right.nanoseconds)
             return Duration(nanoseconds: over ? .max : sum)
@@ -65,7 +65,7 @@ package struct WallTime: Hashable, Comparable, Sendable {
 
     @inlinable package var seconds: Int64 { milliseconds / 1000 }
 
-    /// Stops at the ends of the scale, rather than run over them.
+    /// Saturates instead of overflowing.
     @inlinable package static func + (time: WallTime, duration: MonotonicTime.Duration) -> WallTime {
         let (sum, over) = time.milliseconds.addingReportingOverflow(Int64(duration.milliseconds))
         return WallTime(milliseconds: over ? .max : sum)

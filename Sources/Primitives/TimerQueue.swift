@@ -1,7 +1,7 @@
 /// Deadlines by name, the earliest first. Setting a name again moves its deadline; a moved or removed
 /// one stays in the heap until it comes up, and is then passed over.
 ///
-/// Public, and so free of the package's own types: only then does a module that uses it get code for its own names.
+/// Public, and so free of the package's own types: only then can another module specialize it for its own `Name`.
 public struct TimerQueue<Name: Hashable, Time: Comparable> {
     @usableFromInline var heap: [(time: Time, name: Name)] = []
     @usableFromInline var deadlines: [Name: Time] = [:]

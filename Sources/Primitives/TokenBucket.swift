@@ -1,9 +1,9 @@
-// How often something may happen: a burst at once, and then a steady few.
+// A rate limit that allows a burst, and then a steady rate.
 
 /// A token bucket. It is full at first.
 package struct TokenBucket: Sendable {
     private let burst: Int
-    /// Nanoseconds for one more.
+    /// Nanoseconds per new token.
     private let interval: UInt64
     private var left: Int
     private var filledAt: MonotonicTime?

@@ -40,7 +40,7 @@ package struct VersionedFields: Sendable {
     /// The fields that the reader knows, and the two of the versions.
     package var known: CBORFields
     package let version: StructureVersion
-    /// The others, as they came.
+    /// The unknown fields, unchanged.
     package let unknown: [CBOR.Pair]
 
     package init(version: StructureVersion = StructureVersion(), unknown: [CBOR.Pair] = []) {
