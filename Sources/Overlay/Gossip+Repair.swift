@@ -1,4 +1,4 @@
-// Digests, questions for what is missing, and neighbours with faults.
+// Gossip repair: digests, requests for missing updates, and faulty neighbours.
 
 import Primitives
 
@@ -11,7 +11,7 @@ extension Gossip {
         switch message {
         case .have(let ids): for id in ids { has(id, position, at: now, effects: &effects) }
         case .want(let ids):
-            // Who asks gets more at once from now on, if that isn't too much.
+            // A neighbour that asks gets updates pushed from now on, within the limit of pushes.
             if peers[position]?.isPushedTo == false, pushes < Limits.gossipPushesMaximum {
                 peers[position]?.isPushedTo = true
             }
@@ -28,7 +28,7 @@ extension Gossip {
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
-        // The shell's, which knows what it holds.
+        // The shell handles these, since it knows which updates it holds.
         case .sums, .holds: break
         }
     }
@@ -40,7 +40,7 @@ extension Gossip {
         let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
             updates[index].knownBy |= bit
-            // One copy alone has come: if its sender fails, the next update is late.
+            // Only one copy has arrived: if its sender fails, the next update is late.
             if updates[index].copies < Limits.gossipCopiesWanted, nextSpec <= now,
                 now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {
@@ -86,7 +86,7 @@ extension Gossip {
         }
     }
 
-    /// What hasn't come by itself is asked for: of one neighbour after the other.
+    /// Requests the missing updates that haven't been pushed, from one neighbour after another.
     private mutating func askForGaps(at now: MonotonicTime, effects: inout [Effect]) {
         var questions: [(position: Int, ids: [UpdateID])] = []
         var silent: UInt64 = 0
@@ -118,7 +118,7 @@ extension Gossip {
         }
     }
 
-    /// One of those places, another one for each update: no neighbour has to answer all questions.
+    /// Picks one of the holders, varying by update, so that no neighbour has to answer all requests.
     private static func position(among holders: UInt64, by id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
@@ -139,7 +139,7 @@ extension Gossip {
         fault(.floods, at: position, now, effects: &effects)
     }
 
-    /// What has just been replaced by something newer is lacked now and then.
+    /// Counts a request that a neighbour couldn't serve. A few are normal, since the update may just have been superseded.
     private mutating func lacked(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
         peers[index]?.lacks += 1
         guard let lacks = peers[index]?.lacks, lacks >= Limits.gossipLacksMaximum else { return }
@@ -147,7 +147,7 @@ extension Gossip {
         fault(.withholds, at: index, now, effects: &effects)
     }
 
-    /// An honest neighbour says a few words a second.
+    /// Counts a control message. An honest neighbour sends only a few per second.
     private mutating func noteWord(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
         let second = UInt32(truncatingIfNeeded: now.nanoseconds / 1_000_000_000)
         if peers[index]?.wordsSince != second {
@@ -173,6 +173,6 @@ extension Gossip {
 }
 
 extension Limits {
-    /// Words about updates that a neighbour may say in a second.
+    /// Control messages that a neighbour may send per second.
     package static let gossipWordsPerSecond: UInt16 = 128
 }

@@ -3,20 +3,21 @@
 // Theory of operation
 //
 //   updates ──▶ some neighbours at once       by these links they come first: they are a tree, nearly
-//        └─▶ the others by a digest        who hears of it there and nowhere else asks for it
+//        └─▶ the others by a digest        a node that sees an update only there requests it
 //
-//   Each node wants two copies. Who sends a third is told `slower`, and sends digests from then on. Who had to ask for
-//   something, or got one copy alone, has the neighbour that had it send more at once. So the links that are fast carry
-//   the updates, and those that are left carry a few bytes; where a node fails, its neighbours take others instead.
+//   Each node wants two copies. A neighbour that sends a third is told `slower`, and sends digests from then on. A node that had
+//   to request an update, or got only one copy, asks a neighbour that had it to push future ones. So the fast links carry the
+//   updates, and the others only a few bytes; when a node fails, its neighbours switch to others.
 //
-//   Every half minute a node compares all that it holds with one neighbour (Inventory). What both missed is found so.
+//   Every half minute a node compares all that it holds with one neighbour (Inventory). That finds updates that both pushes and
+//   digests missed.
 //
-//   A neighbour that names what it doesn't have, sends what isn't genuine or asks without end has faults, which are
-//   counted. It is replaced at some; an honest one makes them good by its answers.
+//   A neighbour gets a fault for naming updates that it lacks, sending forged ones, or flooding this node with requests. After
+//   several faults it is replaced; an honest neighbour cancels its faults with good answers.
 //
-//   Where a domain is small enough for all to be connected, nothing is spared: each is told everything at once.
+//   Where a domain is small enough for all to be connected, every update is pushed to every node.
 //
-//   This is the order of events only. Who uses it verifies and keeps the updates, and sends them.
+//   This type only orders the events. Its caller verifies, stores and sends the updates.
 //
 //   After Leitão, Pereira and Rodrigues: Epidemic Broadcast Trees (2007).
 
@@ -29,7 +30,7 @@ package struct Gossip: Sendable {
     package enum Effect: Equatable, Sendable {
         case push(UpdateID, to: Link)
         case say(OverlayMessage, to: Link)
-        /// Tell it the sums of all that is held.
+        /// Send this neighbour the inventory's sums.
         case compare(with: Link)
         /// Take another neighbour in its place.
         case replace(Link, because: Fault)
@@ -43,39 +44,39 @@ package struct Gossip: Sendable {
 
     struct Peer: Sendable {
         let link: Link
-        /// It is sent what is new at once.
+        /// New updates are pushed to this neighbour at once.
         var isPushedTo: Bool
         var faults = 0
-        /// Of what it had named: things that it didn't have when it was asked.
+        /// The number of updates that the neighbour named but didn't have when asked.
         var lacks = 0
-        /// Its digests and questions, of which there can't be many.
+        /// The number of digests and requests from this neighbour in the current second.
         var words: UInt16 = 0
         var wordsSince: UInt32 = 0
     }
 
     struct GossipUpdate: Sendable {
-        /// Neighbours that have it, or were told of it, by their places.
+        /// A bit for each neighbour, by index, that has the update or was told of it.
         var knownBy: UInt64
         var copies: UInt8
         let learned: MonotonicTime
     }
 
-    /// What a neighbour has, and this node hasn't.
+    /// An update that a neighbour has and this node lacks.
     struct Gap: Sendable {
         let id: UpdateID
         var holders: UInt64
-        /// Who was asked last, and hasn't answered.
+        /// The neighbour that was asked last and hasn't answered.
         var asked: Int?
         var due: MonotonicTime
     }
 
-    /// By place; nil where one has left.
+    /// The neighbours by index; nil where one has left.
     var peers: [Peer?] = []
-    // The newest updates, around and around.
+    // A ring buffer of the newest updates.
     var ids: [UpdateID] = []
     var updates: [GossipUpdate] = []
     var nextPlace = 0
-    /// Of the newest so many no digest has gone out yet.
+    /// How many of the newest updates haven't been in a digest yet.
     var untold = 0
     var digestDue: MonotonicTime?
     var gaps: [Gap] = []
@@ -84,8 +85,8 @@ package struct Gossip: Sendable {
     var nextSpec = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
-    /// What is new goes to all neighbours at once, and renewals alone along the tree: for domains of some hundred nodes,
-    /// which have few updates.
+    /// New updates go to all neighbours at once, and only renewals follow the tree: for domains of some hundred nodes, which have
+    /// few updates.
     private let hurries: Bool
     /// Whether some neighbours hear by digests alone.
     package private(set) var isSparing: Bool
@@ -103,7 +104,7 @@ package struct Gossip: Sendable {
     package mutating func spare(_ isSparing: Bool, at now: MonotonicTime) {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
-        // Who hears too late by digests asks, and is sent more from then on.
+        // A neighbour for which digests are too slow will ask, and gets pushes from then on.
         for index in peers.indices {
             peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
@@ -119,7 +120,7 @@ package struct Gossip: Sendable {
 
     // MARK: Neighbours
 
-    /// - Returns: false where there are too many: this one is told everything.
+    /// - Returns: false if there are too many neighbours; this one is then sent every update.
     package mutating func came(_ link: Link, at now: MonotonicTime, effects: inout [Effect]) -> Bool {
         guard position(of: link) == nil else { return true }
         let isPushedTo = !isSparing || pushes < Limits.gossipPushesMaximum
@@ -156,7 +157,7 @@ package struct Gossip: Sendable {
 
     var pushes: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
-    /// Not all at once, whose links came all at once.
+    /// Staggers the comparisons of links that came up at the same time.
     func comparisonDuration(_ link: Link) -> MonotonicTime.Duration {
         let half = Limits.gossipComparisonDuration.nanoseconds / 2
         return MonotonicTime.Duration(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
@@ -166,11 +167,11 @@ package struct Gossip: Sendable {
 
     package func isKnown(_ id: UpdateID) -> Bool { ids.contains(id) }
 
-    /// Something was verified and is new here.
+    /// Records a new, verified update.
     ///
     /// - Parameters:
     ///   - sender: nil for this node's own.
-    ///   - isRenewal: it only says again what is known, so that digests have time.
+    ///   - isRenewal: the update only renews known data, so its digest can wait.
     ///   - wants: whether a neighbour is interested at all.
     package mutating func learned(
         _ id: UpdateID, from sender: Link?, at now: MonotonicTime, isRenewal: Bool = false,
@@ -182,7 +183,7 @@ package struct Gossip: Sendable {
         let origin = sender.flatMap { position(of: $0) }
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
-            // Only what it was asked for makes up for faults.
+            // Only a requested update cancels a fault.
             if let asked = gaps[gap].asked, asked == origin { peers[asked]?.pardon() }
             gaps.remove(at: gap)
         }
@@ -213,10 +214,10 @@ package struct Gossip: Sendable {
         digestDue = .earlier(digestDue, due)
     }
 
-    /// Neighbours want it now that weren't interested before.
+    /// Offers an update again, for neighbours that weren't interested before.
     package mutating func tellAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
-            // Its place is taken by what comes next; until then it is nothing.
+            // The slot stays blank until a later update reuses it.
             ids[index] = 0
             updates[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
         }
@@ -234,11 +235,11 @@ package struct Gossip: Sendable {
         nextPlace = (nextPlace + 1) % capacity
     }
 
-    /// It has come again, from another side, or is older than what is known.
+    /// Handles an update that has arrived again from another neighbour, or is older than the known one.
     package mutating func repeated(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
         guard let position = position(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
-            // It was asked for, and is over: nobody needs to be asked again.
+            // The requested update is obsolete, so no other neighbour needs to be asked.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
             if gaps[gap].asked == position { peers[position]?.pardon() }
             let knownBy = gaps.remove(at: gap).holders

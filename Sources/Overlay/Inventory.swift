@@ -1,7 +1,7 @@
-// Two nodes compare all that they hold, by a few bytes where it is the same.
+// Lets two nodes compare all their updates, at the cost of a few bytes if they agree.
 //
-// What is held is sorted by its ids into parts. A node says the sum of each part's ids; the other answers with the ids of
-// those parts whose sums differ, and from these both see what they lack.
+// Updates are divided into parts by their ids. A node sends the sum of each part's ids; the other answers with the ids of the
+// parts whose sums differ, from which both learn which updates they lack.
 
 import Primitives
 
@@ -18,7 +18,7 @@ package struct Inventory: Sendable {
 
     package static func part(of id: UpdateID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
 
-    /// The other's sums have come.
+    /// Handles the other node's sums.
     ///
     /// - Returns: what to answer; nil where both hold the same.
     package func answer(to sums: [UInt64]) -> OverlayMessage? {
@@ -35,7 +35,7 @@ package struct Inventory: Sendable {
         return parts == 0 ? nil : .holds(held, parts: parts)
     }
 
-    /// The other holds these of some parts.
+    /// Compares the ids that the other node holds in some parts with the local ones.
     ///
     /// - Returns: what it has and this node lacks, and the other way round.
     package func difference(

@@ -1,4 +1,4 @@
-// What nodes of a large domain say to each other about updates, besides the updates themselves.
+// The control messages about updates that nodes of a large domain exchange.
 
 import Primitives
 
@@ -6,19 +6,19 @@ import Primitives
 package typealias UpdateID = UInt64
 
 package enum OverlayMessage: Hashable, Sendable {
-    /// The sender has these. With none: it knows what digests are.
+    /// The sender has these updates. An empty list says that it understands digests.
     case have([UpdateID])
-    /// Send me these, and from now on what is new at once.
+    /// Requests these updates, and pushes of new ones from now on.
     case want([UpdateID])
-    /// What was asked for isn't there any more.
+    /// The sender no longer has these requested updates.
     case lack([UpdateID])
     /// Others are faster: digests are enough.
     case slower
     /// A sum for each part of all that the sender holds.
     case sums([UInt64])
-    /// And what it holds of the parts whose sums differ; bits say which.
+    /// The ids that the sender holds in the parts whose sums differ; `parts` is a bit mask.
     case holds([UpdateID], parts: UInt64)
-    /// Of a later version: passed over.
+    /// A message of a later version, which is ignored.
     case later(kind: UInt64)
 }
 
@@ -59,7 +59,7 @@ extension OverlayMessage {
         }
     }
 
-    /// As ids stand wherever they are sent: eight bytes each.
+    /// The wire form of ids: eight bytes each.
     package static func packed(_ numbers: [UInt64]) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(numbers.count * 8)

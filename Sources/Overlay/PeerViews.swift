@@ -7,16 +7,16 @@
 //                                                       └── lost ◀────┘   one of these is tried now and then, also
 //                                                                         where there are links enough
 //
-//   Each node sees to its own links alone, and keeps those that others have made. With six that are chosen by chance a
-//   domain stays whole when a third of it fails at once. Parts that were cut off from each other have links enough, each
-//   of its own: by the lost ones they meet again.
+//   Each node maintains only its own links, and keeps those that others have made. With six random links per node, a domain stays
+//   connected when a third of it fails at once. After a partition each side has enough links of its own, so only the retries of
+//   lost nodes reunite them.
 //
 //   After Leitão, Pereira and Rodrigues: HyParView (2007).
 
 import Primitives
 
 package struct PeerViews: Sendable {
-    /// A node, by any number that is always the same.
+    /// A node, identified by any stable number.
     package typealias Peer = UInt64
 
     private struct Refusal: Sendable {
@@ -26,7 +26,7 @@ package struct PeerViews: Sendable {
 
     /// Every link, whoever has made it.
     package private(set) var linked: [Peer] = []
-    /// Those that this node wants to be linked with, whether it is or not.
+    /// The peers that this node wants links to, whether or not they are linked.
     package private(set) var desired: [Peer] = []
     private var candidates: [Peer] = []
     private var lost: [Peer] = []
@@ -38,9 +38,9 @@ package struct PeerViews: Sendable {
     private let links: ClosedRange<Int>
 
     /// - Parameters:
-    ///   - chance: any number, by which nobody else can foresee the choice.
-    ///   - capacity: of candidates.
-    ///   - links: fewer than the first number are made more; of more than the second, own ones are ended.
+    ///   - chance: a random seed, so that others can't predict the choice.
+    ///   - capacity: the most candidates to keep.
+    ///   - links: the node adds links below the first number, and drops its own above the second.
     package init(
         chance: UInt64, capacity: Int = Limits.overlayCandidatesMaximum,
         links: ClosedRange<Int> = Limits.overlayLinksMinimum...Limits.overlayLinksMaximum
@@ -58,7 +58,7 @@ package struct PeerViews: Sendable {
 
     // MARK: What happens
 
-    /// A node is there: somebody has said so, or it has spoken itself.
+    /// Records that a node exists, as reported by itself or by another.
     package mutating func heard(of peer: Peer) {
         guard !candidates.contains(peer) else { return }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
@@ -86,12 +86,12 @@ package struct PeerViews: Sendable {
         if lost.count < Limits.overlayLostMaximum { lost.append(peer) } else { lost[draw(lost.count)] = peer }
     }
 
-    /// A link that is there already is this node's own spec.
+    /// Adopts an existing link as one that this node wants.
     package mutating func keep(_ peer: Peer) {
         if !desired.contains(peer) { desired.append(peer) }
     }
 
-    /// It isn't wanted for a while: it has faults, or doesn't answer.
+    /// Avoids a peer for a while, because it has faults or doesn't answer.
     package mutating func refuse(
         _ peer: Peer, for duration: MonotonicTime.Duration = Limits.overlayRefusalDuration,
         at now: MonotonicTime
@@ -122,7 +122,7 @@ package struct PeerViews: Sendable {
             }
         }
         if now >= nextCheck ?? now {
-            // Not all at once, that have begun at once.
+            // Jitter, so that nodes that started together don't all check at once.
             let duration = Limits.overlayLostDuration.nanoseconds
             nextCheck = now + MonotonicTime.Duration(nanoseconds: duration / 2 + UInt64(draw(Int(duration))))
             let free = lost.filter { !isRefused($0, at: now) && !desired.contains($0) && !dial.contains($0) }
@@ -132,7 +132,7 @@ package struct PeerViews: Sendable {
         return (dial, surplus(at: now))
     }
 
-    /// One at a time: others end theirs, too.
+    /// Drops one surplus link at a time, since other nodes drop theirs too.
     private mutating func surplus(at now: MonotonicTime) -> [Peer] {
         guard linked.count > links.upperBound, nextParting <= now else { return [] }
         let own = linked.filter { desired.contains($0) }
