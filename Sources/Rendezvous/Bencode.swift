@@ -1,6 +1,6 @@
-// Bencoding (BEP-3), in which the hash table's nodes speak.
+// Bencoding (BEP-3), the encoding of DHT messages.
 //
-// Written as it should be, with sorted keys. Read more kindly: some nodes don't sort theirs.
+// The writer sorts keys as required. The reader is lenient, since some nodes don't sort theirs.
 
 package indirect enum Bencode: Hashable, Sendable {
     case integer(Int64)

@@ -1,4 +1,4 @@
-// An address and port, as the hash table's nodes write them: 6 bytes for IPv4, 18 for IPv6.
+// An address and port, as DHT nodes write them: 6 bytes for IPv4, 18 for IPv6.
 
 package struct DHTEndpoint: Hashable, Sendable {
     /// The address's 128 bits; an IPv4 address is the last 32 of `low`.
@@ -33,12 +33,12 @@ package struct DHTEndpoint: Hashable, Sendable {
         self.port = port
     }
 
-    /// Whatever the port.
+    /// Compares the addresses, ignoring the ports.
     func hasAddress(of other: DHTEndpoint) -> Bool {
         high == other.high && low == other.low && isIPv4 == other.isIPv4
     }
 
-    /// From where an address can be called.
+    /// The scope within which an address is reachable.
     enum Reach: Int, Comparable {
         case ownHost
         case localNetwork
@@ -47,7 +47,7 @@ package struct DHTEndpoint: Hashable, Sendable {
         static func < (left: Reach, right: Reach) -> Bool { left.rawValue < right.rawValue }
     }
 
-    /// Nil where nobody can be.
+    /// Nil for an endpoint that no node can have.
     var reach: Reach? {
         guard port != 0 else { return nil }
         if isIPv4 {
@@ -66,15 +66,15 @@ package struct DHTEndpoint: Hashable, Sendable {
         return high >> 57 == 0x7E || high >> 54 == 0x3FA ? .localNetwork : .everywhere
     }
 
-    /// Whether a node there is believed when it names `other`: nobody outside has a say in whom this host calls on its
-    /// own networks.
+    /// Whether to trust a node at this endpoint when it names `other`. Outside nodes must not direct this host to addresses on
+    /// its own networks.
     func mayName(_ other: DHTEndpoint) -> Bool {
         guard let reach, let named = other.reach else { return false }
         return named >= reach
     }
 }
 
-/// A node of the hash table.
+/// A DHT node.
 package struct DHTContact: Hashable, Sendable {
     package var key: DHTKey
     package var endpoint: DHTEndpoint

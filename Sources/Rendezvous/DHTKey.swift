@@ -1,4 +1,4 @@
-// A point in the hash table's space of 160 bits: a node's own, or that of what is looked for.
+// A point in the DHT's 160-bit key space: a node's id, or the target of a search.
 
 import Primitives
 
@@ -40,7 +40,7 @@ package struct DHTKey: Hashable, Comparable, Sendable {
         return bytes
     }
 
-    /// Kademlia's: bit by bit, so that it is the same from both ends.
+    /// Kademlia's XOR distance, which is symmetric.
     package func distance(to other: DHTKey) -> DHTKey {
         DHTKey(high ^ other.high, middle ^ other.middle, low ^ other.low)
     }
@@ -50,7 +50,7 @@ package struct DHTKey: Hashable, Comparable, Sendable {
         return left.middle != right.middle ? left.middle < right.middle : left.low < right.low
     }
 
-    /// How many first bits both have.
+    /// The length of the common prefix, in bits.
     func commonBits(with other: DHTKey) -> Int {
         let distance = distance(to: other)
         if distance.high != 0 { return distance.high.leadingZeroBitCount }
@@ -62,15 +62,15 @@ package struct DHTKey: Hashable, Comparable, Sendable {
 // MARK: - Keys that follow from addresses
 
 extension DHTKey {
-    /// A node's key may be bound to its address (BEP-42), so that nobody takes places near a key of his choice. Those of
-    /// local networks needn't be.
+    /// A node's key may be bound to its address (BEP-42), so that an attacker can't place nodes near a chosen key. Nodes on local
+    /// networks are exempt.
     func isBound(to endpoint: DHTEndpoint) -> Bool {
         guard endpoint.reach == .everywhere else { return true }
         let wanted = DHTKey.binding(of: endpoint, chance: UInt8(truncatingIfNeeded: low))
         return UInt32(truncatingIfNeeded: high >> 32) >> 11 == wanted >> 11
     }
 
-    /// A key of one's own at this address.
+    /// Generates a node key for this address.
     package init(at endpoint: DHTEndpoint, using numbers: inout some RandomNumberGenerator) {
         let free = DHTKey(using: &numbers)
         let binding = DHTKey.binding(of: endpoint, chance: UInt8(truncatingIfNeeded: free.low))
@@ -78,7 +78,7 @@ extension DHTKey {
         self.init(first, free.middle, free.low)
     }
 
-    /// Its first 21 bits count.
+    /// Only the first 21 bits of the result count.
     private static func binding(of endpoint: DHTEndpoint, chance: UInt8) -> UInt32 {
         let mask: [UInt8] =
             endpoint.isIPv4

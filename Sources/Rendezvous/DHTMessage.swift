@@ -1,4 +1,4 @@
-// What nodes of the hash table say to each other: BEP-5, with BEP-32 for IPv6 and BEP-43 for those who only ask.
+// Messages between DHT nodes: BEP-5, with BEP-32 for IPv6 and BEP-43 for read-only nodes.
 
 package struct DHTMessage: Hashable, Sendable {
     package enum Question: Hashable, Sendable {
@@ -25,7 +25,7 @@ package struct DHTMessage: Hashable, Sendable {
         case refusal(code: Int64)
     }
 
-    /// By which an answer finds its question.
+    /// The id that matches an answer to its question.
     package var transaction: [UInt8]
     package var content: Content
 
@@ -38,7 +38,7 @@ package struct DHTMessage: Hashable, Sendable {
 // MARK: - Writing
 
 extension DHTMessage {
-    /// - Parameter endpoint: of the reader, who may not know its address.
+    /// - Parameter endpoint: the recipient's, which may not know its own address.
     package func encoded(to endpoint: DHTEndpoint) -> [UInt8] {
         let transaction = Bencode.bytes(transaction)
         switch content {
@@ -92,7 +92,7 @@ extension DHTMessage.Question {
 // MARK: - Reading
 
 extension DHTMessage {
-    /// Nil for anything else than a message of the hash table's.
+    /// Nil for anything but a DHT message.
     package init?(_ bytes: [UInt8]) {
         guard bytes.count <= RendezvousLimits.datagramBytesMaximum, let message = Bencode(bytes),
             let transaction = message["t"]?.bytes,

@@ -1,23 +1,22 @@
-// A node of the DHT, for one family of addresses: finds who has announced himself under a key, and
-// announces this host there.
+// A node of the DHT, for one family of addresses: finds the peers that are announced under a key, and announces this host there.
 //
 // Theory of operation
 //
 //   search ──▶ questions to ever nearer nodes ──▶ peers that they name (found)
 //                                            └──▶ the nearest get the announcement ──▶ ended
 //
-//   Each question has a number that nobody can guess, and counts as answered only by its number from the place that was
-//   asked. All else that comes is dropped, unless this node serves others: a host of a domain only asks, and says so, so
-//   that nobody counts on it.
+//   Each question has an unguessable number, and an answer counts only if it has that number and comes from the endpoint that was
+//   asked. All other input is dropped, unless this node serves others. A host of a domain is read-only, and says so, so that no
+//   node relies on it.
 //
-//   Time and random numbers are arguments; what is to be sent comes back.
+//   Time and random numbers are arguments; the messages to send are returned.
 
 import Primitives
 
 package struct DHTNode: Sendable {
     package enum Effect: Hashable, Sendable {
         case send([UInt8], to: DHTEndpoint)
-        /// One node has named them.
+        /// A single node has returned these endpoints.
         case found([DHTEndpoint], under: DHTKey)
         case ended(DHTKey, Outcome)
     }
@@ -38,14 +37,14 @@ package struct DHTNode: Sendable {
     private enum Purpose: Hashable {
         case search(DHTKey)
         case announcement(DHTKey)
-        /// Whether a node that has asked is there.
+        /// Checks that a node which sent a question is reachable.
         case acquaintance
     }
 
     private struct Question {
         let endpoint: DHTEndpoint
         let purpose: Purpose
-        /// It hasn't been answered in time for the next one.
+        /// The answer is overdue, and no longer holds up the next question.
         var isLate = false
     }
 
@@ -78,19 +77,19 @@ package struct DHTNode: Sendable {
 
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
 
-    /// Those heard last come first.
+    /// The most recently heard nodes come first.
     package var knownEndpoints: [DHTEndpoint] { nodes.endpoints }
     package var knownCount: Int { nodes.count }
     package var storedKeyCount: Int { store.keyCount }
 
-    /// Where to begin while no node is known.
+    /// Sets the bootstrap endpoints, which are used while no node is known.
     package mutating func begin(at entries: [DHTEndpoint]) {
         self.entries = Array(entries.filter { $0.reach != nil }.prefix(RendezvousLimits.entriesMaximum))
     }
 
     // MARK: Searches
 
-    /// Looks for those under `target`.
+    /// Looks for the peers that are announced under `target`.
     ///
     /// - Parameter port: announces this host there, with this port; nil: only looks.
     package mutating func search(
@@ -108,7 +107,7 @@ package struct DHTNode: Sendable {
         return proceed(target, at: now, using: &numbers)
     }
 
-    /// Becomes known to the nodes near its own key, and knows them; from then on by itself.
+    /// Introduces this node to the nodes near its own key, and learns of them; later upkeep is automatic.
     package mutating func join(
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
@@ -250,7 +249,7 @@ package struct DHTNode: Sendable {
         }
         let reply = DHTMessage(transaction, content ?? .answer(answer))
         var effects: [Effect] = [.send(reply.encoded(to: contact.endpoint), to: contact.endpoint)]
-        // Its address may be a lie, until it answers there.
+        // The sender's address may be forged, so it has to answer a ping first.
         let isWelcome = !onlyAsks && contact.endpoint.reach != nil && nodes.hasRoom(for: contact, at: now)
         if isWelcome, !questions.values.contains(where: { $0.endpoint == contact.endpoint }) {
             effects.append(ask(.ping, contact.endpoint, for: .acquaintance, at: now, using: &numbers))

@@ -1,11 +1,10 @@
-// Which of the addresses that were found in the hash table are dialled, and when.
+// Which of the addresses that were found in the DHT are dialled, and when.
 //
 // Theory of operation
 //
-//   Anybody may put addresses there. So they are tried a few at once and then one every ten seconds, those that most nodes
-//   have named first: an honest host's announcement lies on eight nodes and more, and a liar speaks for himself. One that
-//   leads nowhere waits for half a minute, and twice as long each time; where the table no longer names it, it is
-//   forgotten.
+//   Anybody may put addresses there. So a few are tried at once and then one every ten seconds, starting with those that the most
+//   nodes have named: an honest host's announcement is on eight nodes or more, while a liar is a single voice. An address that
+//   fails waits for half a minute, and twice as long each time; it is forgotten once the DHT no longer names it.
 
 import Primitives
 
@@ -24,7 +23,7 @@ package struct FoundEndpoints: Sendable {
     }
 
     private var entries: [String: Entry] = [:]
-    /// How many may be dialled now, and since when no more were added.
+    /// The dials that are allowed now, and when that allowance last grew.
     private var allowed = FoundEndpoints.burst
     private var allowedSince: MonotonicTime?
     package private(set) var tried = 0
@@ -32,14 +31,14 @@ package struct FoundEndpoints: Sendable {
 
     package init() {}
 
-    /// Those that are to be connected, or dialled.
+    /// The addresses that are to be connected, or dialled.
     package var wanted: [String] {
         entries.filter { $0.value.standing == .tried || $0.value.standing == .met }.keys.sorted()
     }
 
     package var count: Int { entries.count }
 
-    /// A node of the table has named them.
+    /// Records addresses that a DHT node has returned.
     package mutating func name(_ addresses: [String], at now: MonotonicTime) {
         for address in addresses {
             if entries[address] != nil {
@@ -51,7 +50,7 @@ package struct FoundEndpoints: Sendable {
         }
     }
 
-    /// Of those that fewest nodes have named the one that was named longest ago.
+    /// Drops the address that the fewest nodes have named; on a tie, the one named longest ago.
     ///
     /// - Returns: false where all are connected or being dialled.
     private mutating func dropWorst() -> Bool {
@@ -72,7 +71,7 @@ package struct FoundEndpoints: Sendable {
         guard var entry = entries[address], entry.standing == .tried || entry.standing == .met else { return }
         if entry.standing == .tried {
             refused += 1
-            // What a liar repeats doesn't gain weight.
+            // Halve the count, so that a liar gains no weight by repeating an address.
             entry.namings = (entry.namings + 1) / 2
         }
         if now - entry.named > FoundEndpoints.memory {
@@ -114,6 +113,6 @@ package struct FoundEndpoints: Sendable {
     package static let dialTimeout = MonotonicTime.Duration.seconds(10)
     package static let pauseMinimum = MonotonicTime.Duration.seconds(30)
     package static let pauseMaximum = MonotonicTime.Duration.seconds(60 * 60)
-    /// How long one that leads nowhere is kept after the table has named it last.
+    /// How long an unreachable address is kept after the DHT last named it.
     package static let memory = MonotonicTime.Duration.seconds(60 * 60)
 }

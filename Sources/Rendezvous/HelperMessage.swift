@@ -1,12 +1,12 @@
-// What a node and its process for the hash table say to each other, as canonical CBOR: `[kind, …]`.
+// Messages between a node and its DHT process, as canonical CBOR: `[kind, …]`.
 
 import Primitives
 
-/// To the process, which knows neither names nor keys: to it the sought are 20 bytes.
+/// A message to the DHT process, which knows neither names nor keys: its search targets are 20 opaque bytes.
 package enum RendezvousOrder: Hashable, Sendable {
-    /// Where to begin while no node is known.
+    /// The bootstrap endpoints, which are used while no node is known.
     case begin(at: [DHTEndpoint])
-    /// Looks for whoever is there.
+    /// Looks for the peers that are announced under the key.
     ///
     /// - Parameter port: announces this host, with this port; nil: only looks.
     case search(DHTKey, port: UInt16?)
@@ -38,12 +38,12 @@ package enum RendezvousOrder: Hashable, Sendable {
     }
 }
 
-/// From the process.
+/// A message from the DHT process.
 package enum RendezvousReport: Hashable, Sendable {
-    /// One node of the hash table has named them.
+    /// A single DHT node has returned these endpoints.
     case found([DHTEndpoint], under: DHTKey)
     case ended(DHTKey, DHTNode.Outcome)
-    /// The nodes by which to begin next time, and how many there are in all.
+    /// The nodes to bootstrap from next time, and the total number of known nodes.
     case knows([DHTEndpoint], count: Int)
 
     package func encoded() -> [UInt8] {
@@ -83,7 +83,7 @@ package enum RendezvousReport: Hashable, Sendable {
 }
 
 extension [DHTEndpoint] {
-    /// One behind the other, IPv4 and IPv6 apart.
+    /// The endpoints concatenated, separately for IPv4 and IPv6.
     package var item: CBOR {
         .array([
             .bytes(filter(\.isIPv4).flatMap(\.compact)), .bytes(filter { !$0.isIPv4 }.flatMap(\.compact)),

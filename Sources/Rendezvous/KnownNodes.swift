@@ -1,12 +1,11 @@
-// The nodes of the hash table that have answered: Kademlia's routing table, with few of them far away and all of those
-// near.
+// Kademlia's routing table of the nodes that have answered: a few distant ones, and all near ones.
 
 import Primitives
 
 struct KnownNodes: Sendable {
     private struct Entry {
         let contact: DHTContact
-        /// How many first bits it has of the own key.
+        /// The number of leading bits that the entry shares with this node's key.
         let bucket: Int
         var heard: MonotonicTime
         var isSilent = false
@@ -19,13 +18,13 @@ struct KnownNodes: Sendable {
 
     var count: Int { entries.count }
 
-    /// Those heard last come first.
+    /// The most recently heard nodes come first.
     var endpoints: [DHTEndpoint] {
         entries.sorted { $0.isSilent == $1.isSilent ? $0.heard > $1.heard : $1.isSilent }.map(
             \.contact.endpoint)
     }
 
-    /// It has answered. Whoever is known stays, as long as it answers, too.
+    /// Records that a node has answered. Known nodes stay as long as they keep answering.
     mutating func heard(_ contact: DHTContact, at now: MonotonicTime) {
         guard contact.key != own else { return }
         if let index = entries.firstIndex(where: { $0.contact == contact }) {
@@ -35,7 +34,7 @@ struct KnownNodes: Sendable {
         }
         guard hasRoom(for: contact, at: now) else { return }
         let bucket = own.commonBits(with: contact.key)
-        // One address has one place, or whoever answers under many keys would be all that is known.
+        // Each address gets one entry; otherwise a host that answers under many keys could fill the table.
         let isLocal = contact.endpoint.reach == .ownHost
         entries.removeAll {
             $0.contact.key == contact.key || !isLocal && $0.contact.endpoint.hasAddress(of: contact.endpoint)
@@ -44,7 +43,7 @@ struct KnownNodes: Sendable {
         entries.append(Entry(contact: contact, bucket: bucket, heard: now))
     }
 
-    /// Whether it would be taken if it answered.
+    /// Whether the node would be added if it answered.
     func hasRoom(for contact: DHTContact, at now: MonotonicTime) -> Bool {
         guard contact.key != own else { return false }
         for entry in entries {

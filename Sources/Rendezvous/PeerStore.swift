@@ -1,11 +1,11 @@
-// What this node keeps for others: who has announced himself under which key, each for half an hour.
+// The announcements that this node stores for others: endpoints by key, each for half an hour.
 
 import Primitives
 
 struct PeerStore: Sendable {
     private var peers: [DHTKey: [DHTEndpoint: MonotonicTime]] = [:]
     private var swept: MonotonicTime?
-    /// This one's tokens, and the one's before it, are good.
+    /// Tokens made with the current or the previous secret are valid.
     private var secrets: (current: UInt64, last: UInt64)
     private var secretEnds: MonotonicTime?
 
@@ -25,7 +25,7 @@ struct PeerStore: Sendable {
         return true
     }
 
-    /// Where there are more than fit an answer: any of them.
+    /// Returns an arbitrary subset if there are more peers than fit an answer.
     func peers(
         of key: DHTKey, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [DHTEndpoint] {
@@ -45,7 +45,7 @@ struct PeerStore: Sendable {
 
     // MARK: Tokens
 
-    /// Who shows it has been answered at this address, and so is there.
+    /// A token proves that its bearer has received an answer at this address.
     mutating func token(
         for endpoint: DHTEndpoint, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [UInt8] {
@@ -59,7 +59,7 @@ struct PeerStore: Sendable {
             || token == PeerStore.token(for: endpoint, secrets.last)
     }
 
-    /// By Swift's own hash, a SipHash whose key each process draws again.
+    /// Uses Swift's `Hasher`, a SipHash with a random key for each process.
     private static func token(for endpoint: DHTEndpoint, _ secret: UInt64) -> [UInt8] {
         var hasher = Hasher()
         hasher.combine(secret)

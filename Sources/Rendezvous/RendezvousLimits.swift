@@ -1,4 +1,4 @@
-// What a node of the hash table takes from others, and how long it waits for them.
+// A DHT node's limits on input from other nodes, and its timeouts.
 
 import Primitives
 
@@ -27,19 +27,19 @@ package enum RendezvousLimits {
     static let questionsToUnboundMaximum = 48
     static let candidatesMaximum = 256
     static let searchesMaximum = 8
-    /// Nodes by which a search begins where none is known.
+    /// Bootstrap nodes, at which a search begins if no node is known.
     package static let entriesMaximum = 64
     static let knownNodesMaximum = 512
 
     // MARK: Answering
 
-    /// A node that hasn't been heard for so long gives its place to another.
+    /// A node that has been silent for this long can be replaced.
     static let nodeLife = MonotonicTime.Duration.seconds(15 * 60)
     static let questionsBurst = 200
     static let questionsPerSecond: UInt64 = 50
     static let storedKeysMaximum = 4_096
     static let storedPeersMaximum = 128
-    /// As long as others of this table keep an announcement.
+    /// The time for which other DHT nodes keep an announcement, too.
     static let announcementLife = MonotonicTime.Duration.seconds(30 * 60)
     static let tokenDuration = MonotonicTime.Duration.seconds(5 * 60)
     static let peersAnswered = 50

@@ -1,4 +1,4 @@
-// The core of the process that talks to the hash table: its node has one family of addresses, and there are two.
+// The core of the DHT process. It runs one `DHTNode` for each address family.
 
 import Primitives
 
@@ -10,7 +10,7 @@ package struct RendezvousWorker: Sendable {
 
     private var nodes: [DHTNode]
     private var isIPv4: [Bool]
-    /// Of searches that one family has ended, and the other hasn't.
+    /// The outcomes of searches that have ended in only one address family so far.
     private var halves: [DHTKey: DHTNode.Outcome] = [:]
 
     /// - Parameter isIPv4: one entry for each family that this host has a socket of.

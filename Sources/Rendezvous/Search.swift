@@ -1,12 +1,12 @@
-// One search for the nodes near a key, from those that are known to ever nearer ones.
+// An iterative search for the nodes nearest to a key, starting from the known nodes.
 //
 // Theory of operation
 //
-//   Of all nodes that were named, two sets matter: the eight nearest, and the eight nearest whose keys are bound to their
-//   addresses. Anybody can take keys near the one that is sought, and be the whole first set; of the second he would need
-//   thousands of addresses. The search ends once everybody in both has answered or is given up.
+//   Two sets of the named nodes matter: the eight nearest, and the eight nearest whose keys are bound to their addresses. An
+//   attacker can choose keys near the target and fill the first set, but would need thousands of addresses for the second. The
+//   search ends once every node in both has answered or is given up.
 //
-//   What a liar can do is to name nodes that don't exist: that costs a question each, of which a search has so many.
+//   A liar can still name nodes that don't exist. Each costs one of the search's limited questions.
 
 struct Search: Sendable {
     enum Standing: Hashable, Sendable {
@@ -27,10 +27,10 @@ struct Search: Sendable {
     /// The port that is to be announced there, once the nodes are found.
     var port: UInt16?
     private var candidates: [Candidate] = []
-    /// Places to ask where too few nodes are known.
+    /// Bootstrap endpoints to ask if too few nodes are known.
     private var entries: ArraySlice<DHTEndpoint>
     private(set) var asked = 0
-    /// Of those, nodes whose keys aren't bound to their addresses.
+    /// The number of asked nodes whose keys aren't bound to their addresses.
     private var askedFreely = 0
     private(set) var answered = 0
     private var openEntries: Set<DHTEndpoint> = []
@@ -42,7 +42,7 @@ struct Search: Sendable {
         for contact in known { add(contact) }
     }
 
-    /// Somebody has named it.
+    /// Adds a candidate node.
     mutating func add(_ contact: DHTContact) {
         let isLocal = contact.endpoint.reach == .ownHost
         let isKnown = candidates.contains {
@@ -54,7 +54,7 @@ struct Search: Sendable {
         if candidates.count > RendezvousLimits.candidatesMaximum { dropOne() }
     }
 
-    /// The farthest that isn't awaited, of those first that a liar can make up.
+    /// Drops the farthest candidate that isn't awaited, preferring unbound ones, which a liar can make up.
     private mutating func dropOne() {
         func isIdle(_ candidate: Candidate) -> Bool {
             candidate.standing == .unasked || candidate.standing == .silent
@@ -73,7 +73,7 @@ struct Search: Sendable {
                 standing: standing), at: index)
     }
 
-    /// The places, in `candidates`, of those that matter.
+    /// The indices in `candidates` of the two sets of nearest nodes.
     private var frontier: [Int] {
         var (indices, count, boundCount): ([Int], Int, Int) = ([], 0, 0)
         for (index, candidate) in candidates.enumerated() where candidate.standing != .silent {
@@ -94,12 +94,12 @@ struct Search: Sendable {
         case done
     }
 
-    /// What to do next; who is to be asked counts as asked.
+    /// Returns the next step. A node that it names is marked as asked.
     mutating func next() -> Step {
         let frontier = frontier
         let mayAsk = asked < RendezvousLimits.questionsOfSearchMaximum
         let unasked = frontier.filter { candidates[$0].standing == .unasked }
-        // Those that a liar can't make up come first, and the others don't use all questions up.
+        // Bound nodes, which a liar can't make up, come first; unbound ones may use only some of the questions.
         let bound = unasked.first { candidates[$0].isBound }
         let free = askedFreely < RendezvousLimits.questionsToUnboundMaximum ? unasked.first : nil
         if mayAsk, let index = bound ?? free {
@@ -122,7 +122,7 @@ struct Search: Sendable {
         answered += 1
         openEntries.remove(contact.endpoint)
         if let index = candidates.firstIndex(where: { $0.contact.endpoint == contact.endpoint }) {
-            // Under another key than it was named with, it stands where it says.
+            // A node that answers with a different key than it was named with is ranked by the key in its answer.
             if candidates[index].contact.key == contact.key {
                 candidates[index].standing = .answered(token: token)
                 return
@@ -140,7 +140,7 @@ struct Search: Sendable {
         openEntries.remove(endpoint)
     }
 
-    /// Those that would keep an announcement.
+    /// The nodes that would keep an announcement.
     var holders: [(endpoint: DHTEndpoint, token: [UInt8])] {
         frontier.compactMap { index in
             guard case .answered(let token?) = candidates[index].standing else { return nil }

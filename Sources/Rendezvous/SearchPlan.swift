@@ -1,5 +1,5 @@
-// When a host asks the hash table for the others, and announces itself: soon where hosts are missing, then with growing
-// pauses; else only as often as the table forgets.
+// Schedules a host's DHT searches and announcements: soon if hosts are missing, then with growing pauses; otherwise only often
+// enough to keep the announcement alive.
 
 import Primitives
 
@@ -14,7 +14,7 @@ package struct SearchPlan: Sendable {
     /// A search has begun.
     package mutating func begin() { next = nil }
 
-    /// It has ended.
+    /// Records the end of a search.
     ///
     /// - Parameter hasFailed: no node of the table has answered.
     package mutating func end(hasFailed: Bool, at now: MonotonicTime) {
@@ -30,7 +30,7 @@ package struct SearchPlan: Sendable {
     package mutating func note(isMissing: Bool, at now: MonotonicTime) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
-        // It may be back by itself within moments.
+        // The missing host may reconnect by itself within moments.
         if isMissing { hasten(at: now) }
     }
 
@@ -41,6 +41,6 @@ package struct SearchPlan: Sendable {
     }
 
     package static let pauseMinimum = MonotonicTime.Duration.seconds(5)
-    /// The table's nodes keep an announcement for half an hour.
+    /// DHT nodes keep an announcement for half an hour.
     package static let announcementDuration = MonotonicTime.Duration.seconds(15 * 60)
 }
