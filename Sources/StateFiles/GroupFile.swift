@@ -2,13 +2,12 @@
 //
 // Theory of operation
 //
-//   A group is begun once, by one replica, and all others join it. On a host that knows no others the first replica
-//   that starts begins it; a file beside the replicas' directories says so to the next ones. Where there are other hosts,
-//   one of them might begin a group of its own: there somebody has to say it (`mesh state init`), which leaves the file
-//   with nobody's name in it.
+//   One replica founds a group, once, and all others join it. On a host that knows no others, the first replica to start is the
+//   founder; a file beside the replicas' directories tells the later ones. If there are other hosts, one of them might found its
+//   own group, so an operator has to decide (`mesh state init`), which writes the file without a founder.
 //
-//   The file is a line: the group, and who begins it: `-`, nobody yet; a replica's name, which may have been killed before
-//   it was through; or `begun`.
+//   The file is one line with the group and its founder: `-` for none yet; the name of a replica, which may have been killed
+//   before it finished; or `begun`.
 
 import Glibc
 import ReplicatedState
@@ -42,20 +41,20 @@ package enum GroupFile {
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
-            // Its directory is gone, and with it all that it may have begun.
+            // Take over if the founder's directory is gone, since any group that it began is gone too.
             guard founder == nobody || !isThere(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }
     }
 
-    /// The group is on the disk of the replica that has begun it.
+    /// Records that the group is on its founder's disk.
     package static func confirm(in parent: String) throws(StateDirectoryError) {
         _ = try change(parent) { (group, founder) in
             (.unknown, group.flatMap { founder == begun ? nil : ($0, begun) })
         }
     }
 
-    /// The next replica that starts on this host begins a group. False: there is one.
+    /// Lets the next replica that starts on this host found a group. Returns false if a group exists.
     package static func allow(in parent: String) throws(StateDirectoryError) -> Bool {
         try change(parent) { (group, _) in
             group == nil ? (.unknown, (random(), nobody)) : (.joins, nil)

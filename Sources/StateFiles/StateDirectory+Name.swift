@@ -4,11 +4,11 @@ extension StateDirectory {
     private static let nameFile = "replica"
     private static let nameBytes = 16
 
-    /// 16 random bytes, made at the first call: what the replica in the directory is called among the others.
+    /// 16 random bytes, made at the first call: the name by which other replicas know this one.
     ///
-    /// The file holds the number of its own inode behind the name, 8 bytes, big-endian. A copy of the directory, or a
-    /// backup that was restored, has another, and so gets another name, as does a directory whose name is gone or was cut
-    /// short: its log is then another replica's. Under one name the two would write different changes of one number.
+    /// The file holds the number of its own inode behind the name, 8 bytes, big-endian. A copy of the directory, or a backup that
+    /// was restored, has another, and so gets another name, as does a directory whose name is gone or was cut short: its log is
+    /// then another replica's. Under one name the two would write different changes with the same number.
     package func replicaName() throws(DiskFailure) -> [UInt8] {
         let count = StateDirectory.nameBytes + 8
         if case .bytes(let bytes) = try perform(.read(file: StateDirectory.nameFile, offset: 0, count: count)),

@@ -5,12 +5,12 @@ import ReplicatedState
 
 /// Owned by one process at a time, by a lock on a file inside, and used by one thread at a time.
 ///
-/// The directory has mode 0700 and its files 0600. Paths are taken apart once, when it is opened; what happens
-/// after that happens to this directory, wherever it is moved.
+/// The directory has mode 0700 and its files 0600. The path is resolved once, when it is opened; later operations apply to this
+/// directory, wherever it is moved.
 package final class StateDirectory {
     package let path: String
     private let directory: Int32
-    /// -1: it is only read, beside whoever has it.
+    /// The lock's descriptor; -1 if the directory is opened read-only, without the lock.
     private let lock: Int32
     /// The files used last, open; the last one is the most recent.
     private var open: [(name: String, descriptor: Int32)] = []
@@ -18,7 +18,7 @@ package final class StateDirectory {
     private static let lockName = "lock"
     private static let openMaximum = 4
 
-    /// Makes the directory, and those above it, where they aren't there.
+    /// Creates the directory and its parents if they are missing.
     package init(path: String) throws(StateDirectoryError) {
         self.path = path
         try StateDirectory.make(path)
@@ -76,7 +76,7 @@ package final class StateDirectory {
                 if let refusal, ![EACCES, EROFS].contains(refusal.code) { throw refusal }
             }
         }
-        // What is there above may be closed to us; what is wanted itself may not.
+        // Parent directories may deny access; the requested directory must not.
         if let refusal { throw refusal }
     }
 
@@ -214,7 +214,7 @@ package final class StateDirectory {
         try check(isDone, "pwrite", file)
     }
 
-    /// What it couldn't get in full it gives back: a snapshot that frees more may need it.
+    /// Releases a partial allocation on failure: a snapshot, which frees more, may need that space.
     private func preallocate(_ file: String, _ size: Int) throws(DiskFailure) {
         let descriptor = try descriptor(of: file, makes: true)
         var status = stat()
