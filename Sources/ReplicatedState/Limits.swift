@@ -4,33 +4,33 @@ import Primitives
 extension Limits {
     // MARK: State on disk
 
-    /// A segment of the log: usual, and what may be asked for.
+    /// The size of a log segment: the default, and the allowed range.
     package static let stateSegmentBytes = 8 << 20
     package static let stateSegmentBytesMinimum = 4_096
     package static let stateSegmentBytesMaximum = 1 << 30
-    /// One record. A larger one than a segment gets a segment of its own.
+    /// The size of a record. A record larger than a segment gets a segment of its own.
     package static let statePayloadBytesMaximum = 96 << 20
-    /// What one write of the log gathers, unless a single record is larger.
+    /// The bytes that one write of the log gathers, unless a single record is larger.
     package static let stateBatchBytesMaximum = 1 << 20
     /// Records that wait for the disk, all together.
     package static let stateUnwrittenBytesMaximum = 64 << 20
-    /// One chunk of a snapshot, with a checksum of its own.
+    /// The size of a snapshot's chunk, which has its own checksum.
     package static let stateChunkBytesMaximum = 65_536
     /// Chunks that wait for the disk, and what of a snapshot isn't synced yet.
     package static let stateSnapshotUnwrittenBytesMaximum = 1 << 20
-    /// What is read at once.
+    /// The size of one read.
     package static let stateReadBytes = 131_072
     /// A disk without space is asked again after this.
     package static let stateSpaceRetry = MonotonicTime.Duration.seconds(1)
 
     // MARK: State
 
-    /// One argument of a request, unless the configuration says otherwise; and the longest string.
+    /// The size of a request's argument, unless the configuration says otherwise; and the longest string.
     package static let stateBulkBytesMaximum = 512 << 20
     /// All arguments of one request.
     package static let stateRequestBytesMaximum = 1 << 30
-    /// What an argument takes beside its bytes; so many arguments as `memory` has of it are taken at once, and
-    /// this many in any case.
+    /// An argument's overhead. A request may have as many arguments as fit in `memory` at that size, and always the minimum
+    /// below.
     package static let stateArgumentBytes = 48
     package static let stateArgumentsMinimum = 1 << 20
     /// Room for arguments that is kept for the next request.
@@ -45,7 +45,7 @@ extension Limits {
     package static let stateUnreadInputPart = 4
     /// Replies of one turn: beyond it the connection's requests wait for the next.
     package static let stateUnreadReplyBytesMaximum = 1 << 20
-    /// One reply: as long as `memory`, and this in any case.
+    /// A reply may be as long as `memory`, and always this long.
     package static let stateReplyBytesMinimum = 64 << 20
     /// A reply to a script's call, but for its last string.
     package static let stateScriptReplyBytesMaximum = 48 << 20
@@ -57,7 +57,7 @@ extension Limits {
     package static let stateUnreadPushBytesMinimum = 1 << 16
     /// How often the log tells of clients that speak HTTP.
     package static let stateNoticeInterval = MonotonicTime.Duration.seconds(60)
-    /// What one transaction's calls may take.
+    /// The total size of one transaction's calls.
     package static let stateTransactionBytesMaximum = 64 << 20
     /// Keys that one client watches, and channels and patterns that it subscribes to.
     package static let stateWatchedKeysMaximum = 65_536
@@ -67,7 +67,7 @@ extension Limits {
     package static let stateEventsMaximum = 1 << 18
     /// Members that are drawn with repetition by one command.
     package static let stateSampleMaximum = 1 << 24
-    /// Keys that end in one go, and the longest time until the clock is asked again for those to come.
+    /// Keys that expire in one batch, and the longest time until the next check for expired keys.
     package static let stateExpiriesAtOnce = 1_000
     package static let stateExpiryCheckInterval = MonotonicTime.Duration.seconds(1)
 
@@ -77,12 +77,12 @@ extension Limits {
     /// of a delta can hold.
     package static let replicatedStringBytesMaximum = 64 << 20
     package static let replicatedRequestBytesMaximum = 64 << 20
-    /// What commands may have changed when the next one waits for the turn's end.
+    /// Once a turn has changed this many bytes, the next command waits for the turn's end.
     package static let replicatedTurnBytesMaximum = 16 << 20
-    /// What one delta holds of values, unless a single operation has more. Below a record's size by what
-    /// operations need beside their values.
+    /// The bytes of values in one delta, unless a single operation has more. Leaves room in a record for the operations'
+    /// overhead.
     package static let replicatedDeltaBytesMaximum = 80 << 20
-    /// Records that wait for the disk when commands, and what other replicas say, begin to wait too.
+    /// The disk backlog at which commands and other replicas' messages begin to wait too.
     package static let replicatedBacklogBytesMaximum = 32 << 20
 
     /// Replicas that a store knows at once, those that left and aren't settled yet among them.
@@ -101,19 +101,19 @@ extension Limits {
     package static let deltaBytesMaximum = 528 << 20
     /// A message of gossip.
     package static let gossipMessageBytesMaximum = 60_000
-    /// What is on its way to one peer, and not acknowledged.
+    /// Unacknowledged bytes in flight to one peer.
     package static let gossipInFlightBytesMaximum = 2 << 20
-    /// What anti-entropy and retransmission wait for.
+    /// The interval of anti-entropy and retransmission.
     package static let gossipInterval = MonotonicTime.Duration.seconds(1)
     /// How long a launch waits for its state to be read, so that it can say what is wrong with it.
     package static let stateStartTimeout = MonotonicTime.Duration.seconds(5)
-    /// What other replicas say and is refused is logged so often, for each of them and reason.
+    /// The interval between log lines about refused messages, for each replica and reason.
     package static let refusalLogInterval = MonotonicTime.Duration.seconds(60)
     /// Replicas that a replica talks to: one on each other host of the largest domain.
     package static let gossipPeersMaximum = 255
-    /// Of them, those that are told in one second what has been seen.
+    /// Peers that are sent a digest in one second.
     package static let gossipDigestsMaximum = 16
-    /// One key of an exported state.
+    /// The size of one key of an exported state.
     package static let stateRecordBytesMaximum = 1 << 30
     /// A state that a replica takes over, as bytes.
     package static let stateImportBytesMaximum = 4 << 30
@@ -138,7 +138,7 @@ extension Limits {
     /// Entries that a replica keeps behind its snapshot for those that lag.
     package static let raftEntriesKept: UInt64 = 10_000
     package static let raftBytesKept = 64 << 20
-    /// What may take one heartbeat to arrive and be written, before it counts as lost.
+    /// A message gets one heartbeat per this many bytes to arrive and be written, before it counts as lost.
     package static let raftBytesPerHeartbeat = 1 << 20
     /// A whole state on its way to another replica.
     package static let raftSnapshotBytesMaximum = 4 << 30

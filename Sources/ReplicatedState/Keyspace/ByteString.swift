@@ -82,7 +82,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
 
     func starts(with prefix: some Sequence<UInt8>) -> Bool { withUnsafeBytes { $0.starts(with: prefix) } }
 
-    /// What the allocator takes for it, without its word.
+    /// The string's heap allocation, not counting its inline word.
     var allocatedBytes: Int {
         switch storage {
         case .inline: 0

@@ -1,4 +1,4 @@
-// What a state keeps beside its keys: libraries of functions, and users.
+// The catalog holds a state's data other than keys: function libraries and users.
 //
 // Theory of operation
 //
@@ -42,7 +42,7 @@ struct Catalog {
         return (kind, ByteString(Array(key.bytes[(prefix.count + 1)...])))
     }
 
-    /// The mutations that make it again.
+    /// The mutations that recreate the catalog.
     var snapshot: [Mutation] { entries.keys.sorted().map { .setString($0, entries[$0] ?? .empty) } }
 
     /// The value of an entry: a list of words.
@@ -52,7 +52,7 @@ struct Catalog {
         return ByteString(out.bytes)
     }
 
-    /// Empty: it can't be read. What a later release appends is passed over.
+    /// Empty if the value is unreadable. Ignores fields that a later release appends.
     static func words(_ value: ByteString) -> [ByteString] {
         var reader = CompactReader(value.bytes)
         return (try? reader.strings()) ?? []

@@ -1,11 +1,10 @@
-// What was decided elsewhere: by a replica, or before the last start.
+// Applies mutations that come from another replica, or from before the last start.
 
 import Primitives
 
 extension Keyspace {
-    /// Brings the keyspace to where these mutations lead. They are trusted to be of our own making, yet
-    /// whatever they say, nothing traps: what can't be done isn't. Watchers are told, and who waits for one
-    /// of the keys is noted in `ready`.
+    /// Applies mutations. They are trusted, yet no content traps: impossible ones are skipped. Watchers are notified, and keys
+    /// with blocked clients are noted in `ready`.
     mutating func apply(_ mutations: [Mutation]) {
         let wasRecording = isRecording
         let before = selected
@@ -69,10 +68,10 @@ extension Keyspace {
         }
     }
 
-    /// Where the key stands, whether its time has come or not.
+    /// The key's index, even if it has expired.
     private func place(_ key: ByteString) -> Int? { databases[selected].items.index(of: key) }
 
-    /// The place of a key of this kind; one of another kind is removed.
+    /// The index of a key of this kind; one of another kind is removed.
     private mutating func place(_ key: ByteString, of kind: Value.Kind) -> Int? {
         guard let index = place(key) else { return nil }
         if value(at: index).kind == kind { return index }
@@ -80,8 +79,7 @@ extension Keyspace {
         return nil
     }
 
-    /// The place of a key of this kind, which is made where there is none, unless there is only something to take
-    /// away from it.
+    /// The index of a key of this kind. A missing key is created, unless the mutation only removes.
     private mutating func place(
         _ key: ByteString, for mutation: Mutation, _ kind: Value.Kind, _ make: (SeededHash) -> Value
     ) -> Int? {

@@ -49,8 +49,7 @@ extension Keyspace {
         return Int64(milliseconds.rounded(.up))
     }
 
-    /// An index from the end is made one from the start, and both are kept within 0 ..< count; nil: nothing
-    /// stands between them.
+    /// Resolves negative indices, and clamps both to 0 ..< count; nil if the range is empty.
     static func range(_ start: Int64, _ end: Int64, count: Int) -> Range<Int>? {
         var start = start
         var end = end

@@ -18,7 +18,7 @@ extension Keyspace {
                 total.add(own)
             }
         }
-        // As the keys that release 0.1.0 takes them for.
+        // Catalog entries are hashed as keys, which is how release 0.1.0 sees them.
         for (key, value) in catalog.entries {
             var own = DigestSum()
             own.add([ByteString(String(Catalog.database)), ByteString(Array(key.bytes[2...]))])
@@ -29,7 +29,7 @@ extension Keyspace {
         return total.text
     }
 
-    /// Of one key's value alone.
+    /// The digest of one key's value.
     func digest(of key: ByteString) -> [UInt8] {
         guard let item = databases[selected].items[key] else { return DigestSum().text }
         return Keyspace.digest(item.value).text

@@ -1,4 +1,4 @@
-// What happens to keys, for whoever subscribes to it (notify.c).
+// Keyspace notifications for subscribers (notify.c).
 //
 // Theory of operation
 //
@@ -68,7 +68,7 @@ extension KeyEventClasses {
 
     var text: ByteString {
         var text = ""
-        // With all of the rest said by one letter Redis leaves out `n`, too.
+        // When `A` stands for the other classes, Redis leaves out `n` too.
         let isMost = isSuperset(of: .most)
         if isMost { text = "A" }
         for (letter, one) in KeyEventClasses.letters where contains(one) {

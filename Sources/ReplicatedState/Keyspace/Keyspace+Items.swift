@@ -5,8 +5,7 @@ import Primitives
 extension Keyspace {
     // MARK: Finding
 
-    /// Where the key stands in `databases[selected].items`, if it is there and its time hasn't come. Valid
-    /// until a key is added or removed.
+    /// The key's index in `databases[selected].items`, unless it is missing or expired. Valid until a key is added or removed.
     @inline(__always)
     mutating func find(_ key: ByteString) -> Int? {
         guard let index = databases[selected].items.index(of: key) else { return nil }
@@ -90,7 +89,7 @@ extension Keyspace {
         return key
     }
 
-    /// Tells those who watch the key.
+    /// Notifies the clients that watch the key.
     mutating func changed(_ key: ByteString) {
         changes &+= 1
         if isTracked { touch(key) }
@@ -102,7 +101,7 @@ extension Keyspace {
         guard let index = databases[selected].watched.index(of: key) else { return }
         let isGone = databases[selected].items.index(of: key) == nil
         for position in databases[selected].watched[index].value.indices {
-            // What had expired already and is now removed hasn't changed.
+            // Removing a key that had already expired doesn't count as a change.
             if databases[selected].watched[index].value[position].wasExpired {
                 databases[selected].watched[index].value[position].wasExpired = false
                 if isGone { continue }
@@ -149,14 +148,14 @@ extension Keyspace {
 
     // MARK: Expiry
 
-    /// Sets or takes away when the key at `index` ends, with a mutation where that is a change.
+    /// Sets or clears the expiry of the key at `index`, and records a mutation if it changes.
     mutating func setExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) {
         guard placeExpiry(key, at: index, expiry) else { return }
         let time = expiry == Item.never ? nil : WallTime(milliseconds: expiry)
         record(.setExpiry(stored(key), time))
     }
 
-    /// false: it was so already.
+    /// Returns false if the expiry is unchanged.
     @discardableResult
     mutating func placeExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
         let old = databases[selected].items[index].value.expiry
@@ -172,7 +171,7 @@ extension Keyspace {
         return true
     }
 
-    /// The time of the first key that ends, in any database.
+    /// The earliest expiry in any database.
     var nextExpiry: Int64? {
         if large.locksKeys { return nil }
         var next: Int64?
@@ -183,7 +182,7 @@ extension Keyspace {
         return next
     }
 
-    /// Removes keys whose time has come, at most `count` of them; how many it were.
+    /// Removes at most `count` expired keys, and returns their number.
     mutating func expireDue(atMost count: Int) -> Int {
         if large.locksKeys { return 0 }
         let before = selected
@@ -210,8 +209,8 @@ extension Keyspace {
         if mutationBytes > mutationBytesMaximum { dropOverwritten() }
     }
 
-    /// A loop that appends to a long string leaves the whole string again and again: of values that nothing
-    /// but another value follows, the last one says all.
+    /// Drops recorded values that the next value overwrites. A loop that appends to a long string records the whole string each
+    /// time, and only the last one matters.
     private mutating func dropOverwritten() {
         var overwritten: Set<ByteString> = []
         var kept: [Mutation] = []
@@ -232,7 +231,7 @@ extension Keyspace {
         mutationBytesMaximum = max(Limits.replicatedTurnBytesMaximum, bytes * 2)
     }
 
-    /// Gives what was recorded for an empty array, which is filled next: so two arrays are enough for all turns.
+    /// Swaps the recorded mutations for an empty array, so that two arrays serve all turns.
     mutating func swapMutations(_ empty: inout [Mutation]) {
         swap(&mutations, &empty)
         mutationPositions.removeAll(keepingCapacity: mutationPositions.capacity <= Limits.stateArgumentsKept)

@@ -3,7 +3,7 @@
 // The numbers follow from the layouts. `Tests/Benchmarks/collections` compares the sums with the process's size.
 
 enum Footprint {
-    /// What a number of more than six characters takes as a string.
+    /// The memory of a number of more than six characters, stored as a string.
     static let numberText = 40
     /// A key's entry and bucket.
     static let key = 46
@@ -12,7 +12,7 @@ enum Footprint {
     /// A node among the keys that expire.
     static let expiry = 32
 
-    /// What a key and its value take in the keyspace.
+    /// The memory that a key and its value take in the keyspace.
     ///
     /// - Parameter hasReplicas: the store has as strings what the keyspace has as numbers, or unpacked.
     @inline(__always)
@@ -39,7 +39,7 @@ extension Keyspace {
 }
 
 extension Entry.Contents {
-    /// What the store takes for a key that is more than a plain string, without the bytes that the keyspace has too.
+    /// The memory that the store takes for a key that is more than a plain string, without the bytes that the keyspace has too.
     var footprint: Int {
         var bytes = 208 + list.count * 68 + members.cells.count * 60
         bytes += (hash.cells.count + scores.cells.count + entries.cells.count) * 75
@@ -55,7 +55,7 @@ extension ReplicatedStore {
 }
 
 extension StateServer {
-    /// What counts against `memory`. Queues empty by themselves, so they take at most a quarter from the keys.
+    /// The bytes that count against `memory`. Queues empty by themselves, so they take at most a quarter from the keys.
     var countedMemory: Int {
         keyspace.footprint &+ replicationBytes
             &+ min(queuedBytes &+ unreadInput, configuration.memoryMaximum / 4)

@@ -2,14 +2,12 @@
 //
 // Theory of operation
 //
-//   A command is a function of this structure alone: of the databases, its arguments, the time and the dice
-//   that are set before it runs. It writes its answer to `reply`, and appends to `mutations` what it changed.
-//   It knows no connection; what it wants of one (to wait for a key, say) it leaves in a field that the
-//   server looks at afterwards.
+//   A command is a function of this structure alone: of the databases, its arguments, the time and the random numbers that are
+//   set before it runs. It writes its answer to `reply`, and appends to `mutations` what it changed. It knows no connection; what
+//   it wants of one (to wait for a key, say) it leaves in a field that the server looks at afterwards.
 //
-//   A key whose time has come is removed when a command meets it, or when its time comes up, whichever is
-//   first, and in both cases a mutation says so. Time is the wall clock's, fixed for a command and for a
-//   whole transaction.
+//   An expired key is removed when a command accesses it, or by the timer, whichever is first, and in both cases a mutation says
+//   so. Time is the wall clock's, fixed for a command and for a whole transaction.
 //
 //   Mutations know one space of keys: a key of database n > 0 is recorded with the prefix 0, n, and a key of
 //   database 0 that begins with a zero byte with 0, 0. So the replicas' store needs to know of none of it.
@@ -39,7 +37,7 @@ package struct Keyspace {
     var selected = 0
     /// Milliseconds since 1970.
     var now: Int64 = 0
-    /// Keys of an earlier time than this have ended. `now`, but where somebody else decides it.
+    /// Keys whose expiry is before this time have expired. Equals `now`, unless expiry is decided elsewhere.
     var ends: Int64 = 0
     var dice: CommandRandom
     /// A command of a transaction or a script doesn't wait.
@@ -48,14 +46,14 @@ package struct Keyspace {
 
     // MARK: What it leaves
 
-    /// What commands changed, in order, where somebody wants to know.
+    /// The commands' changes, in order, if they are recorded.
     package var mutations: [Mutation] = []
-    /// For the first of them, as far as they set strings: the key's index in its database. An eventual replica's store gets
+    /// For the leading mutations, as far as they set strings: the key's index in its database. An eventual replica's store gets
     /// the same keys in the same order, and so mostly has them at the same index.
     var mutationPositions: ContiguousArray<Int> = []
     /// Roughly the bytes of the values in `mutations`.
     var mutationBytes = 0
-    /// Beyond it what is overwritten is dropped.
+    /// Above this size, overwritten mutations are dropped.
     var mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     package var isRecording = true
     /// How many changes there were, recorded or not.
@@ -64,9 +62,9 @@ package struct Keyspace {
     var wait: Wait?
     /// Keys that got elements while somebody waited for one.
     var ready: [(database: Int, key: ByteString)] = []
-    /// What happened to keys, in order, where somebody wants to know; see `notify`.
+    /// Keyspace events, in order, if they are enabled; see `notify`.
     var events: [KeyEvent] = []
-    /// Somebody tracks keys: those that change are noted, or that all did; see `TrackingTable`.
+    /// A client tracks keys, so changed keys and flushes are noted; see `TrackingTable`.
     var isTracked = false
     var touched: [TouchedKey] = []
     var isEmptied = false
@@ -102,7 +100,7 @@ package struct Keyspace {
             set { second = UInt32(clamping: newValue) }
         }
 
-        /// What the key adds to the keyspace's footprint, to its 16 highest bits.
+        /// The key's share of the keyspace's footprint, to 16 significant bits.
         var footprint: Int { Int(footprintBits) &<< Int(footprintShift) }
 
         /// Counts the footprint again, and returns its growth.
@@ -120,11 +118,11 @@ package struct Keyspace {
         var items: HashTable<Item>
         /// Keys that expire, by their time.
         var expiries = ScoreTree()
-        /// Its part of the keyspace's.
+        /// This database's share of the keyspace's footprint.
         var footprint = 0
-        /// Who watches a key.
+        /// The clients that watch each key.
         var watched: HashTable<[Watch]>
-        /// Who waits for a key, the longest first.
+        /// The clients that are blocked on each key, the longest waiting first.
         var waiting: HashTable<[ClientID]>
 
         init(hash: SeededHash) {
@@ -134,9 +132,9 @@ package struct Keyspace {
         }
     }
 
-    /// What the other replicas of a strong state ask of this one.
+    /// The requirements that a strong state's other replicas place on this one.
     struct StrongNeeds {
-        /// One of them is of release 0.1.0, and would forget consumer groups.
+        /// Another replica runs release 0.1.0, and would forget consumer groups.
         var hasOlder = false
         /// The events that they publish, and those of them that go into the entry which is being made.
         var wantedEvents: KeyEventClasses = []
@@ -165,7 +163,7 @@ package struct ClientID: Hashable, Comparable, Sendable {
     package static func < (left: ClientID, right: ClientID) -> Bool { left.number < right.number }
 }
 
-/// What a blocking command waits for.
+/// The condition that a blocking command waits for.
 struct Wait {
     enum Purpose {
         case pop(from: ListEnd)

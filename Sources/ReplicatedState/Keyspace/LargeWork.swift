@@ -15,7 +15,7 @@ import Primitives
 
 /// `@unchecked Sendable`: between `takeJobs` and `finish` only `run` touches what a subclass holds.
 package class BackgroundJob: @unchecked Sendable {
-    /// A client waits for it. The shell doesn't queue it behind jobs for which nobody waits.
+    /// A client waits for this job. The shell doesn't queue it behind jobs for which nobody waits.
     package let isUrgent: Bool
     var isDone = false
 
@@ -38,9 +38,9 @@ private final class FreeingJob: BackgroundJob, @unchecked Sendable {
 ///
 /// `@unchecked Sendable`: `mutations` reads copies that nobody changes.
 package final class LargeChange: Hashable, @unchecked Sendable {
-    /// What it does, where that can be said briefly: so a strong state's log has it.
+    /// A short form of the change, if it has one, for a strong state's log.
     enum Summary: Hashable {
-        /// The value, without its expiry, to a key that isn't there.
+        /// Copies the value, without its expiry, to a new key.
         case copy(ByteString, to: ByteString)
         case flush(database: Int)
     }
@@ -88,9 +88,9 @@ struct KeyLock {
     }
 }
 
-/// What a keyspace knows of the work in the background.
+/// A keyspace's state of background work.
 struct LargeWork {
-    /// From so many elements on work is large; `max`: the shell runs no jobs.
+    /// Work on at least this many elements is large; `max`: the shell runs no jobs.
     var threshold = Int.max
     /// The reader of the mutations understands a `LargeChange`.
     var isUnderstood = false
@@ -103,7 +103,7 @@ struct LargeWork {
     /// Counts the batches of mutations that jobs commit; see `StateClient.seen`.
     var batch: UInt64 = 2
 
-    /// Of the command that runs in a job, and of the store's job.
+    /// The locks of the command that runs in a job, and of the store's job.
     var commandLock: KeyLock? { didSet { noteLocks() } }
     var storeLock: KeyLock? { didSet { noteLocks() } }
     var holdsWriters = false
@@ -120,7 +120,7 @@ struct LargeWork {
         commandLock?.holds(key, writes: writes) == true || storeLock?.holds(key, writes: writes) == true
     }
 
-    /// The last reference to it is given up on another thread.
+    /// Releases the last reference to a value on another thread.
     mutating func free(_ value: Any) { if isEnabled { garbage.append(value) } }
 
     mutating func takeJobs() -> [BackgroundJob] {
@@ -136,7 +136,7 @@ struct LargeWork {
 }
 
 extension Keyspace {
-    /// Something of so many elements has been removed.
+    /// Disposes of a removed value with this many elements.
     @inline(__always)
     mutating func discard(_ value: @autoclosure () -> Any, elements: Int) {
         guard elements >= large.threshold else { return }

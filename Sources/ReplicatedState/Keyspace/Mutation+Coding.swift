@@ -1,4 +1,4 @@
-// Mutations as bytes: what an entry of a replicated log holds, and of what a whole keyspace is made.
+// The encoding of mutations, for entries of a replicated log and for whole keyspaces.
 //
 // Each begins with its kind; its top bit says that the key is that of the mutation before, which is left out.
 

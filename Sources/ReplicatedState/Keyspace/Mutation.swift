@@ -1,5 +1,5 @@
-// What a command changes, once it has been decided: the seam between the keyspace, which knows Redis's
-// commands, and whatever keeps its changes (the log, the replicas).
+// A mutation is a change that a command has made. It is the interface between the keyspace, which knows Redis's commands, and
+// whatever keeps its changes (the log, the replicas).
 //
 // Theory of operation
 //
@@ -20,19 +20,19 @@ import Primitives
 package enum Mutation: Hashable, Sendable {
     /// The key and all that it holds is gone, and so is its expiry.
     case delete(ByteString)
-    /// The key is of no use any more since its time has come. As `delete`, but not of the workload's doing:
-    /// under `eventual` only the replica that set the winning expiry says so to the others.
+    /// The key has expired. As `delete`, but not of the workload's doing: under `eventual` only the replica that set the winning
+    /// expiry says so to the others.
     case expire(ByteString)
     /// Every key is gone.
     case deleteAll
-    /// When the key ends; nil: never.
+    /// The key's expiry; nil: never.
     case setExpiry(ByteString, WallTime?)
 
     // Strings. A key of another type is deleted by a mutation before.
 
     /// The whole value. The expiry stays as it is.
     case setString(ByteString, ByteString)
-    /// As `setString`, of a command that changed a part: that says nothing of when the key ends, as SET does.
+    /// As `setString`, for a command that changed only a part. Unlike SET, that implies nothing about the expiry.
     case editString(ByteString, ByteString)
     /// INCR and its relatives, on an integer or on nothing.
     case addToString(ByteString, Int64)

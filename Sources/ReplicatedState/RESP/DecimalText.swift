@@ -70,7 +70,7 @@ enum DecimalText {
         return digits.general(precision: 17, isNegative: value < 0)
     }
 
-    /// A score as a client spells it, C's `strtod`: not a number and what overflows are none.
+    /// Parses a score as C's `strtod` does; nil for NaN and on overflow.
     static func double(_ bytes: UnsafeRawBufferPointer) -> Double? {
         guard let text = spelled(bytes), let value = Double(text), !value.isNaN else { return nil }
         if value.isInfinite || value == 0 { return isExact(bytes, infinite: value.isInfinite) ? value : nil }

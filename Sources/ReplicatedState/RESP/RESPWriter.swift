@@ -5,7 +5,7 @@ package struct RESPWriter {
     package var bytes: [UInt8] = []
     /// 2 or 3.
     package var version: UInt8 = 2
-    /// Beyond it no string is written any more, and the reply is of no use: `isTooLong` says so.
+    /// Past this size no more strings are written, and `isTooLong` marks the reply as unusable.
     var bytesMaximum = Int.max
     var isTooLong = false
 

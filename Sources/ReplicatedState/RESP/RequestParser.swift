@@ -17,7 +17,7 @@ package struct RequestParser {
         case incomplete
         /// `arguments` holds a request; empty ones (an empty line, `*0`) are passed over.
         case request
-        /// What the client is told before it is closed, without `ERR Protocol error: `.
+        /// The error that the client gets before it is closed, without `ERR Protocol error: `.
         case violation(String)
     }
 
@@ -27,7 +27,7 @@ package struct RequestParser {
     package var requestBytesMaximum: Int = Limits.stateRequestBytesMaximum
     /// How many arguments a request may have, for what they take beside their own bytes.
     package var argumentsMaximum: Int = Limits.stateRequestBytesMaximum / Limits.stateArgumentBytes
-    /// The client has not said who it is: it may only send what that takes.
+    /// The client hasn't authenticated, and may only send requests as small as that needs.
     package var isUnauthenticated = false
 
     /// The request; the caller takes it before the next `next()`.
@@ -44,7 +44,7 @@ package struct RequestParser {
     private var requestBytes = 0
     /// An argument that is long enough to be read into its own buffer, with its closing CR LF.
     private var long: [UInt8]?
-    /// What the last request began with: mostly the next one begins with the same word, and shares its buffer.
+    /// The last request's first word. The next request usually begins with the same word, and shares its buffer.
     private var word = ByteString.empty
 
     package init() {}
@@ -65,7 +65,7 @@ package struct RequestParser {
             position = 0
             looked = 0
         } else if position > 1 << 15, position >= buffer.count - position {
-            // What is moved is less than what was read since, however much waits.
+            // This moves fewer bytes than were read since the last move, however many wait.
             buffer.removeSubrange(..<position)
             looked = max(looked - position, 0)
             position = 0
@@ -73,7 +73,7 @@ package struct RequestParser {
         buffer.append(contentsOf: bytes)
     }
 
-    /// Gives back what a long pipeline, or a request of many words, has left behind.
+    /// Frees the memory that a long pipeline, or a request with many arguments, has left allocated.
     package mutating func shrink() {
         if position == buffer.count, buffer.capacity > 1 << 17 {
             buffer = []
@@ -177,7 +177,7 @@ package struct RequestParser {
         return .request
     }
 
-    /// Reads on as long as an argument is short and whole, and so without any of what the others need.
+    /// The fast path: reads arguments as long as they are short and complete.
     private mutating func readShortArguments(_ bytes: UnsafeRawBufferPointer) {
         var start = position
         var left = missing
@@ -203,7 +203,7 @@ package struct RequestParser {
     private mutating func firstWord(_ argument: UnsafeRawBufferPointer) -> ByteString {
         if word.equals(argument) { return word }
         let found = ByteString(argument)
-        // What is longer is no command's name, and isn't kept.
+        // A longer word is no command's name, and isn't cached.
         if argument.count <= 32 { word = found }
         return found
     }

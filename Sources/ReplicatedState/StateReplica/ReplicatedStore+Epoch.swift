@@ -1,7 +1,7 @@
 import Primitives
 
 extension ReplicatedStore {
-    /// The highest epoch under which the replica has written what is seen here; 0: none.
+    /// The replica's highest epoch with changes that are seen here; 0: none.
     func highestEpoch(of replica: ReplicaID) -> UInt32 {
         let known = replicas.names.lazy.filter { $0.hash == replica.hash }.map(\.epoch).max() ?? 0
         return max(known, forgotten[replica.hash] ?? 0)
@@ -15,6 +15,6 @@ extension ReplicatedStore {
 }
 
 extension StateGossip {
-    /// Those that can be spoken to now.
+    /// The peers that are reachable now.
     var peerIDs: [InstanceID] { peers.map(\.id) }
 }

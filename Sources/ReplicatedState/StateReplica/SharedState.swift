@@ -1,4 +1,4 @@
-// What the shell around a replica needs of it, whatever its kind.
+// The interface through which the shell drives a replica, whether eventual or strong.
 
 import Primitives
 
@@ -23,7 +23,7 @@ package protocol SharedState: SendableMetatype {
     // MARK: Clients
 
     mutating func use(_ engine: any ScriptEngine)
-    /// `give` gets what others are to hear while a call of this replica takes long; nil: nothing.
+    /// `give` receives the keepalive to send while a call of this replica takes long; nil: none.
     mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void)
     mutating func accepted(from address: String, to local: String, at now: Now) -> ClientID?
     mutating func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
@@ -33,7 +33,7 @@ package protocol SharedState: SendableMetatype {
     mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void)
     var answersAwaitDisk: Bool { mutating get }
     var wantsOutcomes: Bool { mutating get }
-    /// A sync that takes less is best done where the replica runs: nothing is gained meanwhile.
+    /// Syncs faster than this are best done on the replica's thread, since it gains nothing by running meanwhile.
     var syncTimeout: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas
@@ -44,7 +44,7 @@ package protocol SharedState: SendableMetatype {
     mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     mutating func received(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
-    /// What another workload has published, for the clients here.
+    /// Delivers a message that another workload has published to the local clients.
     mutating func hear(_ text: ByteString, on channel: ByteString)
 }
 
@@ -54,7 +54,7 @@ extension StateReplica: SharedState {
         if isServing { server.publish(text, to: channel) }
     }
 
-    /// Nobody waits for it.
+    /// No peer waits for an eventual replica, so it needs no keepalive.
     package mutating func leavePulses(with give: @escaping (GroupKeepalive?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
     package var syncTimeout: MonotonicTime.Duration {

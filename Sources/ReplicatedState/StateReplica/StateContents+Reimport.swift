@@ -1,10 +1,9 @@
-// What a replica shows, as another's first changes.
+// Reimport: turns a replica's visible data into the first changes of a new replica.
 //
-// A replica that the others have given up, or that may be one of those, is refused: nobody could tell which of its
-// changes were seen by all, and have been removed since. Who decides that what it shows shall be there brings it back
-// so: a replica that nobody knows writes all of it now, as its clients would. What was removed meanwhile by others
-// comes back with it. What they have stays as it is with them: all of this is written as of 1970, and gives way to it
-// (`HybridTime.isFresh`).
+// A replica that the others have given up, or may have, is refused: they can't tell which of its changes were seen by all and
+// have been removed since. An operator who wants its data back reimports it: a new replica writes all of it, as its clients
+// would. Data that others have removed meanwhile comes back too. Their existing values stay, since reimported values are dated
+// 1970 and give way to them (`HybridTime.isReimported`).
 
 import Primitives
 
@@ -46,7 +45,7 @@ extension StateContents {
         records.append(Record(sequence: UInt64(records.count) + 1, type: type, payload: payload))
     }
 
-    /// As the replica's start finds it.
+    /// The store as a starting replica would recover it.
     func store(
         _ replica: ReplicaID, _ hash: SeededHash, at now: Now
     ) throws(StateUnreadable) -> ReplicatedStore {

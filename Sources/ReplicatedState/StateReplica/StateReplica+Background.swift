@@ -13,7 +13,7 @@
 //   `fsync: always`, until the job's deltas are on the disk. There reads of other keys don't wait for the disk.
 import Primitives
 
-/// What a replica keeps while jobs run.
+/// A replica's state while jobs run.
 struct ReplicaBackground {
     enum Join {
         case decoding(DecodingJob)
@@ -22,10 +22,10 @@ struct ReplicaBackground {
         case applying(ArraySlice<Mutation>)
     }
 
-    /// Has the store; the replica's own has no keys meanwhile, and must not be changed.
+    /// The job that has borrowed the store; the replica's own has no keys meanwhile, and must not be changed.
     var job: StoreJob?
     var join: Join?
-    /// What other replicas said and did meanwhile, and its bytes.
+    /// Gossip inputs that have arrived meanwhile, and their size.
     var inbox: [StateGossip.Input] = []
     var inboxBytes = 0
     /// Under `fsync: always`: the last record before a job's, and the job's last once that is known.
@@ -126,7 +126,7 @@ extension StateReplica {
 
     // MARK: Turns
 
-    /// Takes over what jobs have done, and goes on with what waited for them.
+    /// Takes the results of finished jobs, and resumes the work that waited for them.
     mutating func continueWork(at now: Now) {
         guard server.keyspace.large.isEnabled else { return }
         let wasLent = background.job != nil
@@ -178,7 +178,7 @@ extension StateReplica {
         server.admitLockedOut()
     }
 
-    /// Says who waits, and who may be answered. It runs no request, since it also follows the commit of a turn.
+    /// Decides which clients wait, and which may be answered. It runs no request, since it also follows the commit of a turn.
     mutating func lockWriters() {
         if !isBehind { background.isDraining = false }
         if mustWritersWait { server.keyspace.large.holdsWriters = true }
@@ -271,11 +271,11 @@ extension StateReplica {
 
     private var mayJoin: Bool { !isWorking && server.background.command == nil && !isCommitLarge }
 
-    /// What concerns the gossip: now, or when the store is free for it.
+    /// Handles a gossip input now, or queues it until the store is free.
     mutating func hear(_ input: StateGossip.Input, at now: Now) {
         if background.inbox.isEmpty, mayJoin { return handle(input, at: now) }
         if case .message(_, let bytes) = input {
-            // As if it were lost.
+            // Drop the message, as if it were lost.
             guard background.inboxBytes < Limits.earlyDeltaBytesMaximum else { return }
             background.inboxBytes += bytes.count
         }

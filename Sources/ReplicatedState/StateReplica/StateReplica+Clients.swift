@@ -1,4 +1,4 @@
-// The clients of a replica: a thin way to the server.
+// A replica's client interface: thin wrappers around the server.
 
 import Primitives
 
@@ -11,7 +11,7 @@ extension StateReplica {
     package mutating func received(
         _ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now
     ) {
-        // What it would change now the others wouldn't hear of.
+        // After the farewell, the other replicas wouldn't receive this client's changes.
         if case .left = phase { return }
         server.receive(bytes, from: client, now: now)
         if isServing, background.job == nil { StateReplica.absorb(&server.keyspace, into: &store, at: now) }
@@ -37,8 +37,8 @@ extension StateReplica {
     /// `mutating`, though nothing changes: else the whole replica is copied for the call.
     package mutating func wantsInput(from client: ClientID) -> Bool { server.wantsInput(client) }
 
-    /// A sync runs that all answers wait for, those too that aren't given yet. Whoever asks meanwhile may be
-    /// heard when it is over, with all the others at once: the answer doesn't leave sooner, whenever it is given.
+    /// Whether all answers, including future ones, wait for a running sync. New requests can then be read in one batch after it,
+    /// since their answers couldn't leave any sooner.
     package var answersAwaitDisk: Bool {
         mutating get {
             guard settings.fsync == .always, isServing, mergeKeeping == .kept, server.writeRefusal == nil,
@@ -63,9 +63,9 @@ extension StateReplica {
     package var summary: String { "replica \(store.replica), \(store.keyCount) keys" }
 }
 
-/// What INFO and WAIT are told of a replica: as of the last turn, since a command runs inside the server.
+/// A replica's figures for INFO and WAIT, as of the last turn, since a command runs inside the server.
 final class ReplicaFacts {
-    /// What the store has seen of each replica that it knows.
+    /// The highest counter that the store has seen from each known replica.
     var seen: [UInt64] = []
     var names: [ReplicaID] = []
     var peers = 0
@@ -77,9 +77,9 @@ final class ReplicaFacts {
     /// Replicas whose changes are refused, and by how many milliseconds these lie ahead of the clock here.
     var clocksAhead: [(ReplicaID, Int64)] = []
     var replica = ""
-    /// What others said and wasn't taken, in messages.
+    /// The number of refused messages from other replicas.
     var refusals: UInt64 = 0
-    /// Those who take nothing from here.
+    /// The peers that refuse this replica's changes.
     var refusedBy: [String] = []
     /// As of the last round of gossip.
     var standings: [ReplicaLifecycle] = []
@@ -179,7 +179,7 @@ extension StateLogConfiguration.FsyncPolicy {
         }
     }
 
-    /// What comes nearest among the values of Redis's `appendfsync`.
+    /// The closest value of Redis's `appendfsync`.
     var redisName: ByteString {
         switch self {
         case .always: "always"

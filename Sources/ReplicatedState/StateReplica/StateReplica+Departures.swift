@@ -1,13 +1,12 @@
-// Replicas that leave, by their own word or by somebody else's. The log has a record of each, so that a restart knows it
-// too.
+// Departures of replicas. The log records each, so that it survives a restart.
 //
-// Some won't come back, because somebody has said so: here, with CRDT.FORGET, or on another replica, whose digests tell
-// it. Others have ended in order, and said so themselves; they may come back (ReplicatedStore+Absence.swift).
+// Some replicas are declared permanently gone: here with CRDT.FORGET, or on another replica, whose digests report it. Others have
+// announced their own clean shutdown, and may return (ReplicatedStore+Absence.swift).
 
 import Primitives
 
 extension StateReplica {
-    /// Carries out what clients have said during the turn, and keeps what is new.
+    /// Applies the departures that clients have declared during the turn, and logs new ones.
     mutating func keepDepartures() {
         for hash in facts.leaving { store.leave(hash) }
         if !facts.leaving.isEmpty { noteReplicas() }
@@ -23,7 +22,7 @@ extension StateReplica {
         keptDepartures = store.removed
     }
 
-    /// A departure of the log. Of a replica of which the log has nothing else, nothing has to be forgotten.
+    /// Replays a departure from the log. If the log has nothing else of that replica, there is nothing to forget.
     mutating func recoverDeparture(_ payload: [UInt8]) {
         store.leave(payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
@@ -75,7 +74,7 @@ extension StateReplica {
         }
     }
 
-    /// Each second: who is there, and who is waited for no longer.
+    /// Runs each second: notes which replicas are present, and which are no longer waited for.
     mutating func noteAbsences(at now: Now) {
         store.note(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
         for name in store.takeFarewells(at: now.monotonic) {
@@ -91,8 +90,8 @@ extension StateReplica {
         }
     }
 
-    /// Those that weren't there hear of it from here: in the 1st, 2nd, 4th, 8th … second, since a replica of an earlier
-    /// release doesn't understand it.
+    /// Relays farewells to peers that missed them. Backs off to the 1st, 2nd, 4th, 8th … second, since a replica of an earlier
+    /// release doesn't understand them.
     mutating func tellEnds() {
         let ended = store.ended
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)
@@ -106,7 +105,7 @@ extension StateReplica {
         }
     }
 
-    /// Without others there are no rounds of gossip, in which what nobody needs is forgotten.
+    /// Collects garbage in a replica without peers, which has no gossip rounds to do so.
     mutating func settleAlone(at now: Now) {
         let bound = store.absentLogBytesMaximum == 0 ? 1 : loneWeight
         guard gossip.nextDeadline == nil, store.log.weight >= bound else { return }
@@ -115,7 +114,7 @@ extension StateReplica {
         loneWeight = store.log.weight + Limits.loneLogBytes
     }
 
-    /// What CRDT.REPLICAS tells: as of the last round of gossip.
+    /// Updates the data for CRDT.REPLICAS, as of the last round of gossip.
     mutating func noteReplicas() {
         facts.standings = store.standings
         facts.contexts = store.contexts
@@ -162,7 +161,7 @@ extension ReplicaFacts {
 }
 
 extension ReplicaLifecycle {
-    /// nil: the place is nobody's.
+    /// Nil for an unused index.
     fileprivate var name: String? {
         switch self {
         case .live: "live"

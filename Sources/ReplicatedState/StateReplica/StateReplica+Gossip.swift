@@ -16,7 +16,7 @@ extension StateReplica {
         take(&effects)
     }
 
-    /// Those that came while the log was being read: what is said now is of the whole store, in its epoch.
+    /// Contacts the peers that connected while the log was being read, now that the store is complete and has its epoch.
     mutating func sendHelloEarly(at now: Now) {
         for peer in early { gossip(.peerUp(peer), at: now) }
         early = []
@@ -27,7 +27,7 @@ extension StateReplica {
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [Effect]
     ) {
         guard isServing, let kind = message.first else { return }
-        // As if it were lost: what matters of it is sent again.
+        // Drop the message, as if it were lost; important ones are sent again.
         guard !isBehind, server.writeRefusal == nil else { return }
         switch kind {
         case Message.gossip, Message.farewell: hear(.message(from: peer, message), at: now)
@@ -37,7 +37,7 @@ extension StateReplica {
         take(&effects)
     }
 
-    /// What `hear` was given, whose turn it is. A message still begins with its kind.
+    /// Processes an input from `hear` once its turn has come. A message still begins with its kind.
     mutating func handle(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
             gossip(input, at: now)
@@ -54,7 +54,7 @@ extension StateReplica {
         if let (deltas, peer) = gossip.deferred.take() { beginJoin(deltas, from: peer) }
     }
 
-    /// What the message says first.
+    /// The kinds of message, as given by the first byte.
     enum Message {
         static let gossip: UInt8 = 1
         /// The channel's length in 4 bytes, big-endian, the channel, and what was published.
@@ -95,7 +95,7 @@ extension StateReplica {
                 noteRefusal(isPermanent: isPermanent, by: peer, at: now)
             }
         }
-        // Who is connected is known from the first moment: CRDT.FORGET asks for it.
+        // Update the connected replicas at once, since CRDT.FORGET checks them.
         if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { noteReplicas() }
     }
 
@@ -116,11 +116,11 @@ extension StateReplica {
     }
 }
 
-/// What clients published during a turn; the server's hook writes here while a command runs.
+/// The messages that clients published during a turn; the server's hook writes here while a command runs.
 final class PublishedMessages {
     var messages: [(channel: ByteString, message: ByteString)] = []
 
-    /// As replicas are told them.
+    /// Takes the messages, encoded for other replicas.
     func takeMessages() -> [[UInt8]] {
         guard !messages.isEmpty else { return [] }
         defer { messages.removeAll(keepingCapacity: true) }

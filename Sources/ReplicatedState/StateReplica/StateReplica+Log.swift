@@ -1,4 +1,4 @@
-// The log: how a replica finds itself again, and what it leaves.
+// A replica's recovery from its log, and the records and snapshots that it writes.
 
 import Primitives
 
@@ -79,7 +79,7 @@ extension StateReplica {
         case RecordType.delta:
             do {
                 let delta = try Delta(encoded: payload)
-                // Its time was believed once; a clock that was set back since changes nothing of that.
+                // The delta's time was accepted once, and stays valid even if the clock has been set back since.
                 store.clock.restore(delta.time)
                 server.apply(try store.join(delta, at: now), now: now)
                 store.joined.removeAll(keepingCapacity: true)
@@ -128,7 +128,7 @@ extension StateReplica {
 
     private mutating func serve(at now: Now) {
         phase = .serving
-        // What an end in the midst of others' changes has left unsaid.
+        // Write the amendments that were pending when the process ended amid remote changes.
         if let amended = store.amend(at: now) {
             keep(store.committed)
             server.apply(amended, now: now)
@@ -145,7 +145,7 @@ extension StateReplica {
 // MARK: - Snapshots
 
 extension StateReplica {
-    /// Where a state that was taken over from another replica is, which no record of the log says.
+    /// The progress of saving a state transferred from another replica, which no log record contains.
     enum MergeKeeping {
         case kept
         case wanted

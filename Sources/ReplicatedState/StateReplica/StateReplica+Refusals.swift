@@ -1,4 +1,4 @@
-// What other replicas say and isn't taken, for the log and for INFO.
+// Reports refused messages of other replicas, in the log and in INFO.
 
 import Primitives
 
@@ -14,7 +14,7 @@ extension StateReplica {
         effects.append(.log(.warning, "what replica \(peer) said is refused: \(refusal.description)\(times)"))
     }
 
-    /// Under `conditional: warn` each command that decides by what is there is named once.
+    /// Under `conditional: warn` each conditional command is reported once.
     mutating func noteConditionals() {
         for text in server.takeNotices() { effects.append(.log(.warning, text)) }
         for name in server.takeWarnings() {
@@ -23,7 +23,7 @@ extension StateReplica {
         }
     }
 
-    /// Another takes nothing of what is written here.
+    /// Notes that a peer refuses this replica's changes.
     mutating func noteRefusal(isPermanent: Bool, by peer: InstanceID, at now: Now) {
         guard let more = refusals.note(.refusedBy, of: peer, at: now.monotonic) else { return }
         let times = more > 0 ? " (said \(more) more times)" : ""
@@ -38,7 +38,7 @@ extension StateReplica {
                     + "here stays here; if that goes on: \(way)\(times)"))
     }
 
-    /// Those whose changes have come meanwhile, or who are forgotten, are told of no more.
+    /// Stops reporting the clocks of replicas whose changes have since been accepted, or that are forgotten.
     mutating func noteClocks() {
         guard !clockRefusals.isEmpty || !facts.clocksAhead.isEmpty else { return }
         clockRefusals = clockRefusals.filter { origin, refusal in
@@ -50,12 +50,12 @@ extension StateReplica {
 
 /// A replica whose changes aren't taken, since their time lies too far ahead.
 struct ClockRefusal: Sendable {
-    /// What was seen of it then.
+    /// The replica's highest counter that was seen at the time of the refusal.
     var counter: UInt64
     var milliseconds: Int64
 }
 
-/// What is refused comes again every second, and is said once a minute.
+/// Limits log lines about refusals: a refused message comes again every second, and is logged once a minute.
 package struct RefusalNotes: Sendable {
     private struct Name: Hashable {
         let peer: InstanceID
@@ -71,7 +71,7 @@ package struct RefusalNotes: Sendable {
 
     package init() {}
 
-    /// - Returns: How often it wasn't said since it was said last; nil: it isn't said now either.
+    /// - Returns: How many refusals were suppressed since the last log line; nil if this one is suppressed too.
     package mutating func note(_ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime)
         -> UInt64?
     {
@@ -85,7 +85,7 @@ package struct RefusalNotes: Sendable {
             return nil
         }
         let more = notes[name]?.more ?? 0
-        // Of peers and origins that went, nothing piles up.
+        // Drop old notes, so that those of departed peers and origins don't pile up.
         notes = notes.filter { time - $0.value.time < Limits.refusalLogInterval * 2 }
         notes[name] = Note(time: time)
         return more
@@ -100,7 +100,7 @@ extension GossipRefusal {
         case unknownPeer
         case tooManyPeers
         case otherGroup
-        /// It isn't what the peer said that is refused, but what was said to it.
+        /// The peer has refused this replica's message, rather than the reverse.
         case refusedBy
     }
 

@@ -1,5 +1,5 @@
-// One replica of a workload's state: its clients' commands, the replicated store behind them, the log that
-// keeps it, and the gossip that brings it to the others.
+// An eventual replica of a workload's state: its clients' commands, the replicated store behind them, the log that keeps it, and
+// the gossip that brings it to the others.
 //
 // Theory of operation
 //
@@ -27,7 +27,7 @@ package struct StateReplica {
     package enum Effect {
         case perform(DiskJob)
         case send([UInt8], to: InstanceID)
-        /// By a client here, for other workloads.
+        /// A local client has published a message for other workloads.
         case published(ByteString, to: ByteString)
         /// Clients are served from here on.
         case ready
@@ -38,21 +38,21 @@ package struct StateReplica {
         case log(LogLevel, String)
         /// For the log, and for the person at the terminal, where there is one.
         case told(String)
-        /// What is wrong with a strong state's group; nil: nothing any more.
+        /// The current problem of a strong state's group; nil once it is resolved.
         case troubled(GroupTrouble?)
         case closed
     }
 
     package struct Settings: Sendable {
-        /// What names this replica permanently: its directory, and the identity.
+        /// This replica's permanent name, from its directory and the identity.
         package var name: [UInt8]
         package var group: StateGroup
         package var fsync: StateLogConfiguration.FsyncPolicy
         package var server: StateConfiguration
-        /// Random, for the keyspace's hashes and dice.
+        /// A random seed for the keyspace's hashes and random choices.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// What the files bear of the workload's other kind of state.
+        /// The group in the file headers of the workload's other kind of state.
         package var otherFiles: StateGroup?
 
         package init(
@@ -73,7 +73,7 @@ package struct StateReplica {
         /// The new epoch is on its way to the disk.
         case beginning(record: UInt64)
         case serving
-        /// It has said farewell, and makes no more changes.
+        /// The replica has said farewell, and makes no more changes.
         case left
         case closing
         case ended
@@ -96,9 +96,9 @@ package struct StateReplica {
     var refusals = RefusalNotes()
     /// The process is to end soon.
     var isLeaving = false
-    /// Who was told of whose end, and for how many rounds.
+    /// The ended replicas and the peers that were told of them, and for how many rounds.
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
-    /// How heavy the log may become without others until it is looked through.
+    /// The size at which the log of a replica without peers is next collected.
     var loneWeight = Limits.loneLogBytes
     let facts = ReplicaFacts()
     let published = PublishedMessages()
@@ -117,7 +117,7 @@ package struct StateReplica {
     var lastRecord: UInt64 = 0
     var durable: UInt64 = 0
     var effects: [Effect] = []
-    /// Empty: what the next turn's changes are taken into.
+    /// An empty array that is reused for the next turn's changes.
     private var taken: [Mutation] = []
 
     struct HeldAnswer {
@@ -133,7 +133,7 @@ package struct StateReplica {
         static let epoch: UInt8 = 2
         /// A replica that won't come back: the hash of its name, 8 bytes, big-endian.
         static let departure: UInt8 = 3
-        /// One that has ended in order, as it is named: the hash and its epoch.
+        /// A replica that has shut down cleanly: the hash of its name, and its epoch.
         static let end: UInt8 = 4
     }
 
@@ -196,7 +196,7 @@ package struct StateReplica {
 
     // MARK: Time and turns
 
-    /// Does what time has made due, and puts on its way what this turn has changed.
+    /// Runs due timers, and sends this turn's changes on their way.
     package mutating func endTurn(at now: Now, effects: inout [Effect]) {
         if background.closesNext, let job = background.job, job.isDone {
             takeBack(from: job, at: now)
@@ -248,7 +248,7 @@ package struct StateReplica {
 // MARK: - Changes
 
 extension StateReplica {
-    /// What the clients' commands changed goes to the log and to the replicas.
+    /// Sends the clients' changes to the log and to the other replicas.
     mutating func commit(at now: Now) {
         var mutations: [Mutation] = []
         swap(&mutations, &taken)
@@ -262,7 +262,7 @@ extension StateReplica {
         correct(at: now)
     }
 
-    /// What the keyspace couldn't know as it ran the command.
+    /// Applies the store's corrections, which the keyspace couldn't know when it ran the command.
     private mutating func correct(at now: Now) {
         // A command's job would overwrite them with its copies.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
@@ -271,7 +271,7 @@ extension StateReplica {
         show(corrections, at: now)
     }
 
-    /// What others changed is shown to the clients.
+    /// Makes other replicas' changes visible to the clients.
     mutating func show(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
         // First, so that what a woken client changes comes after.
@@ -279,7 +279,7 @@ extension StateReplica {
         server.apply(mutations, now: now)
     }
 
-    /// It has happened, so it isn't refused; `isBehind` and the refusal of writes see to it that there is an end.
+    /// Logs a delta. The change has happened, so it is never refused; `isBehind` and the refusal of writes bound the backlog.
     mutating func keep(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
@@ -308,8 +308,7 @@ extension StateReplica {
     /// Answers that have seen a job's changes stay in the server until those are on the disk.
     private var awaitedRecord: UInt64 { background.records?.before ?? lastRecord }
 
-    /// On a full disk only those wait that changed something before it was known to be full, and what
-    /// follows them on their connections.
+    /// On a full disk, holds only the answers to writes made before that was known, and later answers on the same connections.
     private mutating func hold(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
         let record = awaitedRecord
         let isFull = server.writeRefusal != nil

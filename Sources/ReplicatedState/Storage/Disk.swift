@@ -1,5 +1,5 @@
-// The seam between what decides and what writes: one directory of files, worked by one thread in the sidecar,
-// and by a simulated disk in the tests.
+// The interface between the core and the disk: one directory of files, worked by one thread in the sidecar, and by a simulated
+// disk in the tests.
 //
 // Theory of operation
 //
@@ -30,7 +30,7 @@ package struct DiskJob: Equatable, Sendable {
     }
 }
 
-/// One operation in the disk's directory. `file` is a plain name, without a slash.
+/// An operation in the disk's directory. `file` is a plain name, without a slash.
 package enum DiskOperation: Hashable, Sendable {
     /// Answers `files`: every plain file of the directory.
     case list
@@ -38,8 +38,8 @@ package enum DiskOperation: Hashable, Sendable {
     case read(file: String, offset: Int, count: Int)
     /// All of it, or a failure. Makes the file where there is none, and never shortens it.
     case write(file: String, offset: Int, [UInt8])
-    /// Makes the file where there is none, `size` bytes long at least, all of them with a place on the
-    /// disk, so that a write inside needs no more space and a sync no metadata.
+    /// Makes the file where there is none, `size` bytes long at least, all of them allocated on the disk, so that a write inside
+    /// needs no more space and a sync no metadata.
     case preallocate(file: String, size: Int)
     /// All that was written to the file is durable (fdatasync). A file that isn't there is a failure.
     case sync(file: String)
@@ -79,7 +79,7 @@ package struct DiskFailure: Error, Hashable, Sendable {
         case failed
     }
     package var kind: Kind
-    /// What was done, to which file, and the system's own words.
+    /// The operation, its file, and the system's error message.
     package var detail: String
 
     package init(_ kind: Kind, detail: String) {
@@ -88,10 +88,10 @@ package struct DiskFailure: Error, Hashable, Sendable {
     }
 }
 
-/// What became of one job.
+/// The result of one job.
 package struct DiskOutcome: Equatable, Sendable {
     package var job: DiskJobID
-    /// Of the operations that succeeded: all, or those before the one that failed.
+    /// The answers of the operations that succeeded: all, or those before the one that failed.
     package var answers: [DiskAnswer]
     package var failure: DiskFailure?
 

@@ -18,7 +18,7 @@ struct FrameReader {
     let seed: UInt32
     /// Where frames stop: the file's size, or less.
     let end: Int
-    /// Of the next frame.
+    /// The offset of the next frame.
     private(set) var offset: Int
     private var buffer: [UInt8] = []
     private var used = 0
@@ -32,7 +32,7 @@ struct FrameReader {
         self.end = end
     }
 
-    /// What to read next.
+    /// The next read to perform.
     var read: DiskOperation {
         let held = buffer.count - used
         let start = offset + held
@@ -72,7 +72,7 @@ struct FrameReader {
     }
 }
 
-/// Searches what follows a frame that isn't valid for frames that are.
+/// Searches for valid frames after an invalid one.
 struct TailScan {
     enum Step: Equatable {
         case needsMore

@@ -14,7 +14,7 @@ struct LogWriter {
     var bytesSinceSnapshot = 0
     private(set) var unwrittenBytes = 0
     private(set) var syncs: UInt64 = 0
-    /// A file with a segment's place on the disk stands under the name `spare`.
+    /// A preallocated segment exists under the name `spare`.
     var isSpareReady = false
     /// A write has found no space, and waits for some.
     private(set) var isStuck = false
@@ -33,7 +33,7 @@ struct LogWriter {
         var operations: [DiskOperation] = []
         var through: UInt64
         var syncs = false
-        /// What an older segment's sync makes durable.
+        /// The last record that an older segment's sync makes durable.
         var closed: UInt64 = 0
         var frameBytes = 0
         var segment: StateSegment?
@@ -142,7 +142,7 @@ struct LogWriter {
         isSpareReady = false
     }
 
-    /// As many as the segment and one batch have room for, with one write.
+    /// Writes as many frames as the segment and one batch have room for, with one write.
     private mutating func writeFrames(_ flight: inout Flight) {
         guard let segment = flight.segment ?? segments.last, let start = flight.end ?? end else { return }
         var bytes: [UInt8] = []
@@ -159,7 +159,7 @@ struct LogWriter {
                 sequence: given, lag: UInt32(clamping: given - durable), type: record.type,
                 payload: record.payload)
             if let checksum = record.checksum, needed > Limits.stateBatchBytesMaximum {
-                // It is alone in its batch, and is neither copied nor read here.
+                // The record is alone in its batch, and is neither copied nor read here.
                 var offset = start
                 for piece in frame.pieces(seed: segment.seed, payloadChecksum: checksum) where !piece.isEmpty
                 {

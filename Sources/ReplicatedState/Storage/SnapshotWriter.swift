@@ -5,7 +5,7 @@ struct SnapshotWriter {
     enum Outcome: Equatable {
         case goesOn
         case done(through: UInt64, bytes: Int)
-        /// What was written is to be removed.
+        /// The partly written file has to be removed.
         case failed(DiskFailure)
         case crash(DiskFailure)
     }

@@ -36,7 +36,7 @@ package struct StateExportWriter: Sendable {
         append(StateFrame(sequence: frames, type: StateFrame.endType, payload: []))
     }
 
-    /// What was written since the last call.
+    /// Takes the bytes that were written since the last call.
     package mutating func take() -> [UInt8] {
         defer { unread = [] }
         return unread

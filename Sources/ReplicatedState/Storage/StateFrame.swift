@@ -88,7 +88,7 @@ package struct StateHeader: Hashable, Sendable {
             sequence: bytes.littleEndian(at: 40))
     }
 
-    /// What the checksums of the file's frames begin with.
+    /// The initial value for the checksums of the file's frames.
     package var seed: UInt32 {
         let bytes = encoded()
         return CRC32C.checksum(Array(bytes[60...]))
@@ -138,7 +138,7 @@ package struct StateFrame: Hashable, Sendable {
         bytes.appendLittleEndian(UInt32(type))
     }
 
-    /// What `append` appends, as head, payload and padding, without reading the payload.
+    /// The bytes that `append` appends, as head, payload and padding, without reading the payload.
     func pieces(seed: UInt32, payloadChecksum: UInt32) -> [[UInt8]] {
         var (head, checksum): ([UInt8], [UInt8]) = ([], [])
         appendHead(to: &head)

@@ -7,11 +7,10 @@
 //   job writes and syncs it all, and what comes meanwhile goes with the next (group commit). Under
 //   `always` the owner answers its clients when `durable` has reached their records.
 //
-//   Segments are files of one size, with their place on the disk before they are needed, so that a commit
-//   changes no metadata. One spare is kept ready: it becomes the next segment by a header, a sync, a
-//   rename and a sync of the directory. Where no spare can be made the disk counts as full: ordinary records
-//   are refused, while what is left of the open segment takes those that free memory or end the process in
-//   order. It is tried again every second, and by itself the log takes records again.
+//   Segments are files of one size, allocated on the disk before they are needed, so that a commit changes no metadata. One spare
+//   is kept ready: it becomes the next segment by a header, a sync, a rename and a sync of the directory. Where no spare can be
+//   made the disk counts as full: ordinary records are refused, while what is left of the open segment takes those that free
+//   memory or end the process in order. It is tried again every second, and by itself the log takes records again.
 //
 //   A snapshot begins at a sequence S and is given chunk by chunk while records go on. It may include what
 //   records after S did, so to replay those once more must change nothing, as joins of CRDTs don't; an
@@ -78,7 +77,7 @@ package struct StateLog {
     /// - Parameters:
     ///   - type: 1 to 127, the owner's own.
     ///   - isReserved: it has happened already, so that it waits for a full or a slow disk and isn't
-    ///     refused: whoever gives it sees to it that there is an end to such records.
+    ///     refused: the caller has to bound such records.
     ///   - checksum: the payload's CRC32C, where another thread has taken it.
     /// - Returns: its sequence.
     package mutating func append(
@@ -89,19 +88,19 @@ package struct StateLog {
         return writer.append(payload, type: type, checksum: checksum)
     }
 
-    /// Whether a record would be refused, so that a command can be before it changes anything.
+    /// Whether a record would be refused, so that a command can be refused before it changes anything.
     package func refusal(of payloadBytes: Int, isReserved: Bool = false) -> StateLogRefusal? {
         guard case .open = phase else { return .notOpen }
         guard payloadBytes <= Limits.statePayloadBytesMaximum else { return .tooLarge(bytes: payloadBytes) }
         if isReserved { return nil }
         if isFull { return .full }
         let bytes = StateFrame.encodedBytes(payload: payloadBytes)
-        // One record of any size is taken where nothing waits.
+        // A record of any size is accepted if no other is waiting.
         let waiting = writer.unwrittenBytes == 0 ? 0 : writer.unwrittenBytes + bytes
         return waiting > Limits.stateUnwrittenBytesMaximum ? .backlog(bytes: writer.unwrittenBytes) : nil
     }
 
-    /// What was appended and isn't written yet.
+    /// The bytes that were appended and aren't written yet.
     package var unwrittenBytes: Int { writer.unwrittenBytes }
 
     /// A job runs that makes records durable.
@@ -362,7 +361,7 @@ extension StateLog {
     ) {
         if recycles { isSpareAsked = false }
         if let failure = outcome.failure {
-            // What stays is passed over at the next start.
+            // Files that remain are ignored at the next start.
             if failure.kind != .noSpace { crash(failure, &effects) }
             return
         }

@@ -1,4 +1,4 @@
-// What the state's log takes, gives and says of itself.
+// The configuration, effects and status of the state's log.
 
 import Primitives
 
@@ -12,7 +12,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
         case none
     }
 
-    /// What to do about records that were durable and can't be read any more.
+    /// The policy for records that were durable and can't be read any more.
     package enum Repair: Hashable, Sendable {
         /// Nothing is changed, and nothing served.
         case refuse
@@ -40,11 +40,11 @@ package struct StateLogConfiguration: Hashable, Sendable {
     }
 }
 
-/// What the shell, or the state's owner, is to do.
+/// An action for the shell or the state's owner.
 package enum StateLogEffect: Equatable, Sendable {
     case perform(DiskJob)
 
-    // While it opens, in this order.
+    // Effects while the log opens, in this order.
 
     /// A piece of the snapshot, as it was given.
     case chunk([UInt8])
@@ -55,7 +55,7 @@ package enum StateLogEffect: Equatable, Sendable {
     case opened(StateLogOpening)
     case refused(StateLogRefusal)
 
-    // While it is open.
+    // Effects while the log is open.
 
     /// All records up to this one survive a crash.
     case durable(through: UInt64)
@@ -65,7 +65,7 @@ package enum StateLogEffect: Equatable, Sendable {
     case snapshotRoom
     /// The snapshot stands for all records up to this one.
     case snapshotDone(through: UInt64)
-    /// It isn't there, and the log goes on without it.
+    /// The snapshot wasn't written, and the log goes on without it.
     case snapshotFailed(String)
     /// The disk is full: ordinary records are refused from here on.
     case full
@@ -80,14 +80,14 @@ package enum StateLogEffect: Equatable, Sendable {
 package struct StateLogOpening: Hashable, Sendable {
     /// There was no state.
     package var isNew: Bool
-    /// It was closed in order, and everything is there. Otherwise what was never durable may be lost: dots
-    /// may have been used that nobody here remembers, so the owner takes a new epoch.
+    /// The log was closed cleanly, and is complete. Otherwise records that were never durable may be lost, and with them dots
+    /// that were already used, so the owner takes a new epoch.
     package var isClean: Bool
     /// The last record, or the snapshot's where that is later; 0: none.
     package var last: UInt64
     /// Bytes of a write that a crash interrupted, dropped.
     package var tornBytes: Int
-    /// What was given up under `Repair.keepPrefix`.
+    /// The damage that was discarded under `Repair.keepPrefix`.
     package var damage: StateDamage?
 
     package init(isNew: Bool, isClean: Bool, last: UInt64, tornBytes: Int, damage: StateDamage? = nil) {
@@ -169,7 +169,7 @@ package struct StateLogStatus: Hashable, Sendable {
     package var last: UInt64
     package var durable: UInt64
     package var segments: Int
-    /// Of the files of log and snapshot, all together.
+    /// The total size of the log and snapshot files.
     package var bytes: Int
     /// The last snapshot's; 0 without one.
     package var snapshotSequence: UInt64
@@ -208,7 +208,7 @@ enum StateFile: Hashable {
     case snapshot(UInt64)
     /// Says where the log ended when it was closed in order.
     case clean
-    /// The next segment, with its place on the disk.
+    /// The next segment, preallocated.
     case spare
     case unfinishedSnapshot, unfinishedClean
     case damaged(String)

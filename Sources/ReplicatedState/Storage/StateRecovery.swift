@@ -28,7 +28,7 @@ struct StateRecovery {
         case refused(StateLogRefusal)
     }
 
-    /// What the writer goes on with.
+    /// The state from which the writer continues.
     struct Recovered: Equatable {
         var segments: [StateSegment] = []
         /// Where the last segment goes on; nil: a new one is begun.
@@ -62,7 +62,7 @@ struct StateRecovery {
     private var unreadable: Set<String> = []
     private var marker: StateHeader?
     private var entries: [Entry] = []
-    /// Of the entry that is read.
+    /// The index of the entry that is being read.
     private var index = 0
     /// Sequences and headers, the oldest first; those before the one in use.
     private var snapshots: [(sequence: UInt64, header: StateHeader?)] = []
@@ -356,7 +356,7 @@ extension StateRecovery {
                 "record \(frame.sequence), at byte \(offset), was written when it was durable")
         case .torn(let deadEnd):
             tornBytes = deadEnd - scan.from
-            // The frame that wasn't valid must not be so at another time, as after a read that failed.
+            // Zero the invalid frame too, so that it can't turn valid later, as it could after a faulty read.
             let end = min(max(deadEnd, scan.from + StateFrame.headBytes), sizes[scan.file] ?? 0)
             repairs += zeros(scan.file, from: scan.from, to: end)
             repairs.append(.sync(file: scan.file))
@@ -384,11 +384,11 @@ extension StateRecovery {
                     file: file, offset: offset, sequence: max(sequence, found.next), reason: reason))
     }
 
-    /// Serves nothing; or, where that was asked for, what stands before the damage.
+    /// Refuses to open; or, if repair was requested, keeps the records before the damage.
     private mutating func giveUp(_ damage: StateDamage) -> Next {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage
-        // What stands before the damage in this segment belongs to what is kept.
+        // This segment's records before the damage are kept.
         let isPartlyKept = index < entries.count && (entries[index].segment?.first ?? .max) <= found.next
         let lost = index < entries.count ? entries[(index + (isPartlyKept ? 1 : 0))...].map(\.file) : []
         damagedFiles += lost
@@ -399,7 +399,7 @@ extension StateRecovery {
 
     private mutating func finish() -> Next {
         found.segments = entries.compactMap(\.segment)
-        // What a newer snapshot, or segment, stands for may be unreadable; it is of no more use.
+        // Files that a newer snapshot or segment supersedes may be unreadable; they are no longer needed.
         damagedFiles += entries.filter { $0.segment == nil }.map(\.file)
         let renames = damagedFiles.map {
             DiskOperation.rename(from: $0, to: StateFile.damaged($0).name)
@@ -410,7 +410,7 @@ extension StateRecovery {
 }
 
 extension DiskOutcome {
-    /// What the job's last operation has read.
+    /// The bytes that the job's last operation has read.
     fileprivate var lastBytes: [UInt8] {
         guard case .bytes(let bytes)? = answers.last else { return [] }
         return bytes

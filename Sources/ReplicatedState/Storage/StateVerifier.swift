@@ -4,11 +4,11 @@ package struct StateReport: Hashable, Sendable {
     package struct File: Hashable, Sendable {
         package var name: String
         package var bytes: Int
-        /// Of its records; of a snapshot, both the last record that it stands for. Nil: it holds none.
+        /// The file's range of records; for a snapshot, both bounds are the last record that it includes. Nil: it holds none.
         package var records: ClosedRange<UInt64>?
         /// Frames that are whole.
         package var frames: UInt64 = 0
-        /// Why what follows them isn't read; nil: it is as it should be.
+        /// Why reading stopped after those frames; nil if the file is intact.
         package var fault: String?
     }
 
@@ -17,7 +17,7 @@ package struct StateReport: Hashable, Sendable {
     /// Files that aren't the state's, and those that were given up.
     package var others: [String] = []
     package var wasClosedInOrder = false
-    /// What keeps the log from opening; nil: it opens.
+    /// The reason why the log doesn't open; nil if it opens.
     package var refusal: StateLogRefusal?
     package var opening: StateLogOpening?
 }
@@ -62,7 +62,7 @@ package struct StateVerifier {
         return verifier.report
     }
 
-    /// What an export holds, read without a change.
+    /// Reads the contents for an export, without changing any file.
     package static func contents(
         _ perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskAnswer
     ) throws(StateLogRefusal) -> StateContents {
@@ -146,7 +146,7 @@ package struct StateVerifier {
         if !isSnapshot, result.fault == nil { result.fault = fault(behind: reader, missing: next) }
     }
 
-    /// Of a segment: zeros and what it held before are as they should be.
+    /// Checks a segment's tail. Zeros and leftovers from before it was recycled are no fault.
     private func fault(behind reader: FrameReader, missing: UInt64) -> String? {
         var scan = TailScan(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: missing)

@@ -1,11 +1,10 @@
-// The time by which a group's keys end.
+// The clock by which a group's keys expire.
 //
 // Theory of operation
 //
-//   The leader decides when keys end. Clocks may differ by an hour, be put right while they run, and another replica may
-//   lead from one moment to the next: then keys would end an hour too early, or late. So each replica knows what the
-//   leader's time was when it was heard last, and counts on from there by a clock that never steps. Where its own clock
-//   says nearly the same, as clocks do that are kept by NTP, that one counts.
+//   The leader decides when keys expire. Clocks may differ by an hour or be corrected while running, and the leader may change at
+//   any moment: keys would then expire an hour early or late. So each replica remembers the leader's last reported time, and
+//   advances it by a monotonic clock. If its own wall clock nearly agrees, as with NTP, it uses that instead.
 
 import Primitives
 

@@ -2,26 +2,26 @@
 //
 // Theory of operation
 //
-//   A command may take seconds, and the thread that runs it hears and says nothing meanwhile. So the replica leaves with its
-//   owner what others are to hear in that time, before it begins anything: a leader's heartbeat, or a follower's answer to
-//   one. The owner says it from another thread with each heartbeat, for a while at most: a replica that is stuck doesn't lead
-//   indefinitely. Both messages claim nothing that could have changed meanwhile: no entries, no commit, no round. To the core
-//   they are what comes twice or late, which it bears.
+//   A command may take seconds, during which its thread neither sends nor receives. So before it begins anything, the replica
+//   gives its owner a keepalive: a leader's heartbeat, or a follower's reply to one. The owner sends it from another thread at
+//   each heartbeat, for a limited time, so that a stuck replica doesn't lead indefinitely. Neither message claims anything that
+//   could have changed meanwhile: no entries, no commit, no round. Raft sees them as duplicate or late messages, which it
+//   tolerates.
 
 import Primitives
 
 package struct GroupKeepalive: Sendable {
     let term: UInt64
     let isLeading: Bool
-    /// Who hears it: of a follower the leader alone.
+    /// The recipients. A follower sends only to the leader.
     let peers: [InstanceID]
     /// The group's time, and when that was.
     let time: WallTime
     let since: MonotonicTime
     let heartbeat: MonotonicTime.Duration
 
-    /// What is to be said now, where the thread has been busy since `start`. A command of more than 300 heartbeats, a minute,
-    /// costs the leader its office, and so does a disk that hasn't answered for 25.
+    /// The messages to send now, if the thread has been busy since `start`. A leader loses its leadership after a command of more
+    /// than 300 heartbeats (a minute), or when its disk hasn't answered for 25.
     package func messages(
         at now: MonotonicTime, busySince start: MonotonicTime, isAtDisk: Bool = false
     ) -> [(to: InstanceID, message: [UInt8])] {
@@ -38,7 +38,7 @@ package struct GroupKeepalive: Sendable {
 }
 
 extension StrongReplica {
-    /// Leaves the pulse as it is now with the owner, before anything that may take long.
+    /// Gives the owner the current keepalive, before anything that may take long.
     mutating func leavePulse(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
         let term = core.hardState.currentTerm
@@ -55,17 +55,17 @@ extension StrongReplica {
         giveAway(pulse)
     }
 
-    /// Nobody is to depend on this replica.
+    /// Withdraws the keepalive, so that no peer relies on this replica.
     mutating func endPulse() {
         pulse = nil
         pulseGiven?(nil)
     }
 
-    /// A command may have taken long. What others have said meanwhile is heard before anybody is given up.
+    /// After a long command, the messages that arrived meanwhile are read before any peer times out.
     mutating func hasHeardOthers(at now: Now) -> Bool {
         let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic
-        // Once: where everything is slow, too, somebody has to be given up in the end.
+        // Only once in a row: even if every turn is slow, peers must time out eventually.
         wasLate = isLate && !wasLate
         return !wasLate
     }

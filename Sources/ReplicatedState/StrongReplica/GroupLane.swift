@@ -2,29 +2,28 @@
 //
 // Theory of operation
 //
-//   A session carries what it is given in its order. A value of 30 MB would hold up the heartbeats behind it for as long as
-//   the network needs. So what fits no single part has a lane of its own. Only some of it is on its way, until the receiver
-//   says that it has taken that; everything else goes past it. How much follows from how long the last pieces took, so that
-//   a heartbeat waits for a fifth of a second on a slow way too. What has to keep its order follows in the lane while there
-//   is something in it.
+//   A session delivers in order, so a value of 30 MB would hold up the heartbeats behind it for its whole transfer. Messages that
+//   fit no single part therefore go through a lane. Only a window of it is in flight until the receiver acknowledges; all other
+//   messages overtake it. The window follows from how long the last pieces took, so that a heartbeat waits for a fifth of a
+//   second even on a slow link. Messages that must keep their order also use the lane while it isn't empty.
 //
-//   Each piece says where it stands in all that the lane has carried. Two sessions may lead to one replica, and what was on
-//   one that breaks is lost without a word: then the receiver drops the message that lacks a part, and the core, which asks
-//   again for what isn't answered, sends it again. No message is ever put together across a gap.
+//   Each piece carries its offset in the lane. Two sessions may lead to one replica, and pieces on one that breaks are lost
+//   silently: then the receiver drops the message that lacks a part, and the core, which asks again for what isn't answered,
+//   sends it again. No message is ever put together across a gap.
 
 import Primitives
 
 /// The sender's end.
 struct GroupLane {
     private var messages: [[UInt8]] = []
-    /// What of the first one is gone.
+    /// The bytes of the first message that are already sent.
     private var offset = 0
     /// Bytes that wait here.
     private(set) var waiting = 0
-    /// Where the next piece stands, and up to where the receiver has all.
+    /// The offset of the next piece, and the offset that the receiver has acknowledged.
     private var (sent, taken): (UInt64, UInt64) = (0, 0)
     private var movedAt = MonotonicTime(nanoseconds: 0)
-    /// What may be on its way, and the piece by which that is measured.
+    /// The bytes that may be in flight, and the piece that is timed to adjust that window.
     private var window = UInt64(Limits.groupPartBytes)
     private var mark: (position: UInt64, sentAt: MonotonicTime)?
 
@@ -54,7 +53,7 @@ struct GroupLane {
     mutating func next(at now: MonotonicTime) -> [UInt8]? {
         guard let message = messages.first else { return nil }
         if sent - taken >= window {
-            // Nothing is said of what was lost.
+            // Lost pieces are never acknowledged, so they time out.
             guard movedAt + Limits.groupLaneTimeout <= now else { return nil }
             taken = sent
             movedAt = now
@@ -82,11 +81,11 @@ struct GroupLane {
 
 /// The receiver's end.
 struct GroupArrival {
-    /// Of a message that hasn't come to its end.
+    /// The bytes of an incomplete message.
     private var bytes: [UInt8] = []
     private var next: UInt64 = 0
     private var told: UInt64 = 0
-    /// Its beginning, or a piece of it, never came.
+    /// The current message's beginning, or another piece of it, never arrived.
     private var isTorn = true
 
     enum Outcome {
@@ -123,7 +122,7 @@ struct GroupArrival {
         return .complete(message)
     }
 
-    /// What is to be answered now: up to where all has been taken.
+    /// The acknowledgement to send now: the position up to which all pieces were taken.
     mutating func acknowledgement() -> [UInt8]? {
         guard next != told else { return nil }
         told = next
@@ -134,8 +133,8 @@ struct GroupArrival {
 }
 
 extension Limits {
-    /// What is on its way to one replica of large messages at most.
+    /// The most bytes of large messages in flight to one replica.
     static let groupWindowBytes = 1 << 20
-    /// What nobody has acknowledged by then was lost, with a session that broke.
+    /// Pieces that are unacknowledged after this time were lost with a broken session.
     static let groupLaneTimeout = MonotonicTime.Duration.seconds(10)
 }

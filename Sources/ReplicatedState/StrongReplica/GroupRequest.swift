@@ -2,11 +2,11 @@
 
 import Primitives
 
-/// What a replica's clients want done, one after the other. Without any calls, keys are to end whose time has come.
+/// The calls of a replica's clients, in order. A request without calls asks the leader to remove expired keys.
 struct GroupRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
-    /// The last entry that the replica had: what was changed behind it its clients' watches don't know.
+    /// The last entry that the replica had. Its clients' watches haven't seen later changes.
     var seen: UInt64
     var calls: [GroupCalls]
 
@@ -58,7 +58,7 @@ struct GroupRequest: Hashable, Sendable {
     }
 }
 
-/// What an entry of the group's log changes, or a whole state, and the group's time then.
+/// The mutations of a log entry or of a whole state, with the group's time at that point.
 struct GroupChanges: Hashable, Sendable {
     private static let version: UInt8 = 1
 

@@ -1,11 +1,11 @@
-// Whether a strong state answers here, and if it doesn't, why, and what a person does about it.
+// Diagnoses why a strong state doesn't answer here, and how an operator can fix that.
 //
 // Theory of operation
 //
-//   A group that has lost too many replicas waits for them: it can't know whether they come back. So each replica looks once
-//   a second who is there, and what it finds goes to `mesh status`, `check` and `why`; what lasts is said once at the
-//   terminal. Clients wait as well, unless nothing can come by itself: their first request is then refused with the same
-//   words.
+//   A group that has lost too many replicas waits for them: it can't know whether they will return. So each replica checks once a
+//   second which members are present, and reports to `mesh status`, `check` and `why`; a lasting problem is printed once at the
+//   terminal. Clients wait as well, unless the problem can't resolve itself: their first request is then refused with the same
+//   text.
 
 import Primitives
 
@@ -13,17 +13,17 @@ package struct GroupTrouble: Hashable, Sendable {
     package enum Kind: String, Sendable {
         /// The state answers, and stops as soon as one of its two replicas is away.
         case pair
-        /// Fewer replicas that vote are there than it takes.
+        /// Too few voters are present for a quorum.
         case minority
-        /// Enough are there, and none leads.
+        /// A quorum is present, but has no leader.
         case leaderless
         /// No replica is there that has the state.
         case alone
-        /// Its directory is a copy or a backup, whose group doesn't know it, and nobody of that group is there.
+        /// This replica's directory is a copy or a backup that its group doesn't know, and no member of that group is connected.
         case copied
-        /// Its directory is older than what it has said to others.
+        /// This replica's directory is older than the state that it has reported to others.
         case outdated
-        /// Those that are there belong to another group of this workload.
+        /// The connected replicas belong to another group of this workload.
         case divided
         /// The state's process has ended, and the next one hasn't opened its files yet.
         case ended
@@ -41,7 +41,7 @@ package struct GroupTrouble: Hashable, Sendable {
 
     /// No command is answered meanwhile.
     package var stops: Bool { kind != .pair }
-    /// Nothing is to be waited for.
+    /// Waiting won't resolve the problem.
     var isFinal: Bool { kind == .copied || kind == .outdated }
     var sentence: String { "\(text): \(fix)" }
 }
@@ -62,7 +62,7 @@ extension StrongReplica {
             suspicion = found
             suspectedAt = now.monotonic
         }
-        // An election takes a moment, and so does the way to others at the start.
+        // An election takes a moment, and so does connecting to the others at the start.
         let isSure = found?.stops == true && suspectedAt + .seconds(3) <= now.monotonic
         // A state that answers again says so at once.
         let next = isSure || isLasting(at: now) ? found : found?.stops == true ? trouble : nil
@@ -78,7 +78,7 @@ extension StrongReplica {
         effects.append(.told(trouble.sentence))
     }
 
-    /// Nobody waits any longer for it to pass.
+    /// Whether the problem no longer counts as transient.
     private func isLasting(at now: Now) -> Bool {
         suspicion?.kind == .outdated || suspectedAt + Limits.groupTroubleTimeout <= now.monotonic
     }
@@ -141,7 +141,7 @@ extension StrongReplica {
             && members.isVoter(settings.core.id) && !settings.isGuest && !peers.contains(where: \.isGuest)
     }
 
-    /// Answers what waits for a group that can't come back by itself.
+    /// Fails the requests that wait for a group which can't recover by itself.
     private mutating func refuseAll(_ trouble: GroupTrouble) {
         for (number, callers) in asked.sorted(by: { $0.key < $1.key }) {
             core?.abandon(number)
@@ -156,7 +156,7 @@ extension StrongReplica {
         for client in clients { server.refuse(client, "NOREPLICAS " + trouble.sentence) }
     }
 
-    /// Refuses what clients have asked in this turn, where nobody will ever answer it. False: somebody may.
+    /// Refuses this turn's requests if they can never be answered. Returns false if they still may be.
     mutating func refuseInVain(_ askings: [GroupAsking], at now: Now) -> Bool {
         guard let trouble, trouble.isFinal, isLasting(at: now) else { return false }
         for asking in askings {
@@ -169,6 +169,6 @@ extension StrongReplica {
 }
 
 extension Limits {
-    /// What is wrong for so long is told at the terminal, and no client waits for what can't come.
+    /// A problem that lasts this long is reported at the terminal, and clients stop waiting for answers that can't come.
     static let groupTroubleTimeout = MonotonicTime.Duration.seconds(10)
 }

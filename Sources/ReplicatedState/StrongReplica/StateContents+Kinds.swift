@@ -1,4 +1,4 @@
-// What a replica's files hold, whatever its kind, as the beginning of another replica, whatever that one's kind.
+// Converts a replica's files into the initial state of another replica. Each may be eventual or strong.
 
 import Primitives
 
@@ -7,7 +7,7 @@ extension StateContents {
         case eventual, strong
     }
 
-    /// Of which kind of state it is, by what stands first in it.
+    /// The kind of state, as told by its first contents.
     package var kind: Kind {
         if let first = records.first, chunks.isEmpty {
             // An eventual replica's log begins with its epoch, 4 bytes.
@@ -84,7 +84,7 @@ extension StateContents {
         return persistentState
     }
 
-    /// Up to where a strong state's log goes: of two replicas the one with the later end has more. Nil: it can't be read.
+    /// The end of a strong state's log; the replica with the later end has more. Nil: it can't be read.
     package var end: RaftPosition? {
         guard kind == .strong, let persistentState = try? persistentState() else { return nil }
         let last = persistentState.snapshot.lastIncluded

@@ -1,4 +1,4 @@
-// What INFO and WAIT are told of a group, and the clients of a replica: a thin way to the server.
+// A group's figures for INFO and WAIT, and the replica's client interface: thin wrappers around the server.
 
 import Primitives
 
@@ -13,7 +13,7 @@ final class GroupFacts {
     var (last, commit, position): (UInt64, UInt64, UInt64) = (0, 0, 0)
     var log: StateLogStatus?
     var refused = 0
-    /// Replicas with another consistency, which were told of.
+    /// Replicas with another consistency, which have already been reported.
     var mismatchedPeers: Set<InstanceID> = []
     /// BGSAVE, during this turn.
     var wantsSnapshot = false
@@ -25,7 +25,7 @@ final class GroupFacts {
             (name: "raft", heading: "Raft", fields: { self.groupFields }),
             (name: "storage", heading: "Storage", fields: { self.log?.fields(fsync: "always") ?? [] }),
         ]
-        // What was answered is on the disks of more than half of those who vote.
+        // An answered write is on the disks of a majority of the voters.
         hooks.acknowledgedReplicas = { self.members.voters.count / 2 }
         hooks.beginSnapshot = { self.wantsSnapshot = true }
         hooks.lastSnapshot = { self.lastSnapshot }
@@ -95,7 +95,7 @@ extension StrongReplica {
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) { server.takeOutput(visit) }
 
-    /// Whoever asks meanwhile shares the next round.
+    /// Requests that arrive during a sync share the next round.
     package var answersAwaitDisk: Bool { mutating get { false } }
     package var wantsOutcomes: Bool { mutating get { true } }
 

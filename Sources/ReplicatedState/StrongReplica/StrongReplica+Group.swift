@@ -1,4 +1,4 @@
-// The other replicas: who they are, what is said to them, and how a newcomer joins.
+// The group's peers: their hellos, and how a newcomer joins.
 //
 // Theory of operation
 //
@@ -8,22 +8,22 @@
 
 import Primitives
 
-/// Another replica, as far as it can be spoken to.
+/// A connected replica.
 struct StrongPeer {
     let instance: InstanceID
     /// Nil: it hasn't sent a hello, or isn't listened to.
     var node: RaftNodeID?
-    /// Of a message that hasn't come to its end.
+    /// The bytes of an incomplete message.
     var arriving: [UInt8] = []
-    /// It is about to end.
+    /// The peer is about to shut down.
     var isLeaving = false
     var isGuest = false
     var isWitness = false
-    /// It belongs to another group.
+    /// The peer belongs to another group.
     var isForeign = false
     /// Messages of this turn, each behind its length.
     var leaving: [[UInt8]] = []
-    /// It takes large messages in pieces.
+    /// The peer accepts large messages in pieces.
     var takesPieces = false
     /// The keyspace events that it publishes.
     var events: KeyEventClasses = []
@@ -31,26 +31,26 @@ struct StrongPeer {
     var arrival = GroupArrival()
 }
 
-/// The first that two replicas say to each other.
+/// The first message between two replicas.
 struct GroupHello: Hashable {
     static let version: UInt8 = 1
 
-    /// 0: it belongs to none.
+    /// The sender's group; 0: none.
     var group: UInt64
     var node: RaftNodeID
-    /// How often it was started.
+    /// How often the sender was started.
     var incarnation: UInt64
-    /// What the receiver was known to have been started already; 0: not at all.
+    /// The receiver's incarnation as the sender knows it; 0: none.
     var known: UInt64
-    /// It runs beside others, maybe for a moment only.
+    /// The sender runs beside others, maybe for a moment only.
     var isGuest = false
-    /// It votes, and has none of the state.
+    /// The sender votes, and has none of the state.
     var isWitness = false
-    /// It takes large messages in pieces. Those of earlier releases don't.
+    /// The sender accepts large messages in pieces. Replicas of earlier releases don't.
     var takesPieces = true
     /// The keyspace events that it publishes. Nil: it is of release 0.1.0, which has no consumer groups either.
     var events: UInt16?
-    /// It reads entries that name a large change; see StrongReplica+Summaries.swift.
+    /// The sender reads entries that name a large change; see StrongReplica+Summaries.swift.
     var readsSummaries = true
 
     func encoded() -> [UInt8] {
@@ -65,7 +65,7 @@ struct GroupHello: Hashable {
         return out.bytes
     }
 
-    /// What later versions add at the end is passed over.
+    /// Ignores fields that later versions append.
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = CompactReader(bytes)
         _ = try reader.byte()
@@ -116,7 +116,7 @@ extension StrongReplica {
         take(&out)
     }
 
-    /// Those that came while the log was being read.
+    /// Sends hellos to the peers that connected while the log was being read.
     mutating func sendHelloEarly(at now: Now) { for peer in peers { sendHello(peer.instance) } }
 
     private mutating func sendHello(_ instance: InstanceID, known: UInt64 = 0) {
@@ -145,7 +145,7 @@ extension StrongReplica {
             )
         }
         guard hello.known <= core.hardState.incarnation else {
-            // What it has promised is forgotten: it must not say anything any more.
+            // This replica's disk has forgotten its promises, so it must stay silent.
             isOutdated = true
             for peerIndex in peers.indices { peers[peerIndex].node = nil }
             nextCheck = now.monotonic
@@ -155,7 +155,7 @@ extension StrongReplica {
             sendHello(instance, known: known)
             return refuse(peerIndex, "its directory is older than its earlier messages")
         }
-        // Its state may have been started again behind a session whose end wasn't seen here.
+        // The peer's state may have restarted behind a session whose end wasn't seen here.
         let isRestarted =
             incarnations.updateValue(hello.incarnation, forKey: hello.node) != hello.incarnation
         if hello.isGuest {
@@ -190,7 +190,7 @@ extension StrongReplica {
         for peer in peers { sendHello(peer.instance) }
     }
 
-    /// Before the leader runs a request: what the others want of it, and what they can't take.
+    /// Runs before the leader executes a request: notes the events that peers want, and the features that they lack.
     mutating func noteNeeds() {
         var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
         for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
@@ -241,6 +241,6 @@ extension Limits {
     static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
     /// Entries that one message of the core gathers, and a piece of a snapshot.
     static let groupBatchBytes = 256 << 10
-    /// Some syncs of a quick disk.
+    /// The duration of a few syncs on a fast disk.
     static let groupDeferralDelay = MonotonicTime.Duration.milliseconds(3)
 }

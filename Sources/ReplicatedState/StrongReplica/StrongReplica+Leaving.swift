@@ -1,12 +1,11 @@
-// Replicas that end in order.
+// The clean shutdown of a replica.
 //
 // Theory of operation
 //
-//   A group of two can't do without one of them, and a tool that ran beside a server for a moment would leave it so. So
-//   who ends says it to the leader first. Where the others that are there are still more than half of those who vote,
-//   nothing changes, and the replica has its vote when it comes back. Else it gives its vote away, and gets another as a
-//   newcomer does. One that is killed says nothing: then the others wait for it, since it may have what they lack. With a
-//   witness a replica just goes.
+//   A group of two needs both replicas, so a tool that ran briefly beside a server would leave it without a quorum. A replica
+//   therefore tells the leader before it ends. If the remaining replicas are still a majority of the voters, nothing changes, and
+//   it keeps its vote for its return. Otherwise it gives up its vote, and regains one as a newcomer does. A killed replica says
+//   nothing, and the others wait for it, since it may have entries that they lack. With a witness a replica simply leaves.
 
 import Primitives
 
@@ -42,7 +41,7 @@ extension StrongReplica {
         release(at: now)
     }
 
-    /// Lets those go whom the others can do without, and makes it so where they can't.
+    /// Releases the leaving replicas, after changing the membership if the others couldn't do without them.
     mutating func release(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {
@@ -61,7 +60,7 @@ extension StrongReplica {
         let voters = isEnough || staying.isEmpty ? members.voters : staying
         let learners = members.learners.filter { !leavers.contains($0) && !voters.contains($0) }
         if voters != members.voters || learners != members.learners {
-            // It comes here again until that is done.
+            // This function runs again until the change is complete.
             _ = self.core?.change(voters: voters, learners: learners, at: now.monotonic)
             return
         }

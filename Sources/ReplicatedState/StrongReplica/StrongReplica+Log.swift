@@ -1,4 +1,4 @@
-// What the core and the disk want: entries, snapshots, and a keyspace that is read again.
+// Handles the effects of Raft and of the disk: entries, snapshots, and reloading the keyspace.
 
 import Primitives
 
@@ -44,7 +44,7 @@ extension StrongReplica {
             noteSummaries(in: changes.mutations, at: index)
             server.apply(changes.mutations, now: clock.now(now))
         } catch {
-            // To go on would be to differ from the others.
+            // Continuing would diverge from the other replicas.
             effects.append(.failed("an entry of the log can't be read: \(error); update mesh"))
         }
     }
@@ -58,10 +58,10 @@ extension StrongReplica {
         effects.append(.log(.info, "this replica leads the state's group, in term \(term)"))
     }
 
-    /// Applies what the log has behind the keyspace.
+    /// Applies the log entries that the keyspace doesn't have yet.
     private mutating func catchUp(to index: UInt64, at now: Now) {
         for entry in core?.entries(after: position) ?? [] where position < index {
-            // First: who is served meanwhile has seen the entry.
+            // Advance first, since clients that are served during `apply` have seen the entry.
             position += 1
             apply(entry, position, at: now)
         }
@@ -111,7 +111,7 @@ extension StrongReplica {
             let text =
                 isFull ? "the disk is full, writes are refused until there is space" : "there is space again"
             effects.append(.log(isFull ? .error : .notice, text))
-            // Another may have room.
+            // Another replica may have disk space.
             if isFull { core?.transferLeadership(at: now.monotonic) }
         case .crash(let why): effects.append(.failed(why))
         }
@@ -145,7 +145,7 @@ extension StrongReplica {
 
     // MARK: Snapshots
 
-    /// Hands out what is asked for, once the keyspace has what is committed and nothing else.
+    /// Makes the requested snapshots, once the keyspace holds exactly the committed state.
     mutating func makeSnapshots(at now: Now) -> Bool {
         if facts.wantsSnapshot {
             facts.wantsSnapshot = false

@@ -1,4 +1,4 @@
-// What replicas say to each other: the core's messages in parts that a session carries, and what clients publish.
+// Messages between strong replicas: Raft's messages, in parts that fit a session, and clients' published messages.
 //
 // Theory of operation
 //
@@ -9,15 +9,15 @@
 import Primitives
 
 extension StrongReplica {
-    /// What a message says first. 2 is `StateReplica.Message.published`.
+    /// The kinds of message, as given by the first byte. 2 is `StateReplica.Message.published`.
     enum Message {
         static let hello: UInt8 = 3
         /// A part of the core's messages: 0, or 1 where more follows; the group's time in 8 bytes; the part.
         static let part: UInt8 = 4
         /// A replica is about to end; and the leader's answer, that the others do without it.
         static let leaving: UInt8 = 5
-        /// Of one large message of the core: 1 where more follows, and 2 in the first; where it stands in all that the
-        /// lane has carried, in 8 bytes; the piece. To those alone that have said that they take them.
+        /// A piece of a large Raft message: flags (1: more follows, 2: first); its offset in the lane, in 8 bytes; the piece.
+        /// Sent only to peers that accept pieces.
         static let piece: UInt8 = 6
         /// Up to where the receiver has taken all pieces, in 8 bytes.
         static let taken: UInt8 = 7
@@ -32,7 +32,7 @@ extension StrongReplica {
         guard core != nil, let kind = message.first,
             let peerIndex = peers.firstIndex(where: { $0.instance == instance })
         else { return }
-        // While the log is read again nothing is heard but who there is.
+        // While the log is read again, only hellos are handled.
         guard isServing || kind == Message.hello else { return }
         switch kind {
         case Message.hello:
@@ -130,7 +130,7 @@ extension StrongReplica {
         }
     }
 
-    /// What the core has said in this turn, in parts that a session carries.
+    /// Sends this turn's Raft messages, in parts that fit a session.
     mutating func sendMessages(at now: Now) {
         let time = WallTime(milliseconds: server.keyspace.now)
         var isCrowded = false
@@ -184,7 +184,7 @@ extension StrongReplica {
         if isServing { server.publish(text, to: channel) }
     }
 
-    /// What clients publish here goes to the other replicas' subscribers, who miss it where they can't be reached.
+    /// Forwards locally published messages to the other replicas' subscribers. Unreachable replicas miss them.
     mutating func sendPublished() {
         for (channel, text) in published.messages { effects.append(.published(text, to: channel)) }
         for message in published.takeMessages() {
@@ -199,7 +199,7 @@ extension StrongReplica {
 }
 
 extension RaftMessage {
-    /// Behind its length, as parts have it.
+    /// The message with a length prefix, as parts carry it.
     var framed: [UInt8] { RaftMessage.framed(encoded()) }
 
     static func framed(_ bytes: [UInt8]) -> [UInt8] {
@@ -210,7 +210,7 @@ extension RaftMessage {
         return out.bytes
     }
 
-    /// The receiver has to have had those before it, or asks for it again.
+    /// Whether the message must arrive after the earlier ones, or else be requested again.
     fileprivate var keepsOrder: Bool {
         switch body {
         case .appendEntries(let append): !append.entries.isEmpty
@@ -221,6 +221,6 @@ extension RaftMessage {
 }
 
 extension Limits {
-    /// What one message of a session carries of the core's.
+    /// The bytes of Raft's messages that one session message carries.
     static let groupPartBytes = 59_000
 }

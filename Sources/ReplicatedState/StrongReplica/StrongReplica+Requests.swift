@@ -1,4 +1,4 @@
-// What clients ask, on its way to the leader and back; and the leader's part.
+// Forwards clients' requests to the leader, runs them there, and returns the answers.
 
 import Primitives
 
@@ -68,7 +68,7 @@ extension StrongReplica {
 
     /// Runs a request on the keyspace, and proposes what came of it.
     mutating func execute(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
-        // A leader no more, since: what it ran now nobody would hear of.
+        // This replica may have lost the leadership since, and couldn't replicate the result.
         guard core?.isLeader == true else { return }
         guard !isSaveWanted, !isSnapshotWanted, !hasDiverged, waiting.isEmpty else {
             return waiting.append((tag, payload))
@@ -79,7 +79,7 @@ extension StrongReplica {
     mutating func run(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         let time = clock.now(now)
         clock.hear(time.wall, at: now)
-        // The entry that this makes: who is served meanwhile has seen it.
+        // The index of the new entry: clients that are served meanwhile have seen it.
         position = (core?.last.index ?? position) + 1
         server.keyspace.large.isUnderstood = maySummarize
         var answers: [GroupAnswer] = []
@@ -103,7 +103,7 @@ extension StrongReplica {
         let changes = GroupChanges(time: time, mutations: server.takeMutations()).encoded()
         var answer = GroupRequest.encoded(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {
-            // It has happened here and nowhere else.
+            // The request has changed this keyspace and no other.
             hasDiverged = true
             let text =
                 "ERR the request changes, or answers, more than \(Limits.groupEntryBytesMaximum) bytes at once: "
@@ -122,7 +122,7 @@ extension StrongReplica {
 
     // MARK: Keys that end
 
-    /// The leader's, for keys whose time has come.
+    /// Expires due keys, if this replica leads.
     mutating func endKeys(at now: Now) {
         guard endsKeys == nil, let time = nextEnd(at: now), time <= now.monotonic else { return }
         let request = GroupRequest(seen: position, calls: []).encoded()
@@ -140,7 +140,7 @@ extension StrongReplica {
 }
 
 extension GroupCalls.Call {
-    /// What it takes, about.
+    /// The approximate size.
     var bytes: Int {
         (transaction ?? []).reduce(words.reduce(16) { $0 + $1.count + 4 }) { sum, words in
             words.reduce(sum + 16) { $0 + $1.count + 4 }

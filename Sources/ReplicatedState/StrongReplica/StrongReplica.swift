@@ -1,5 +1,4 @@
-// One replica of a workload's strong state: its clients' commands, the log that all replicas share, and the keyspace
-// behind it.
+// A replica of a workload's strong state: its clients' commands, the log that all replicas share, and the keyspace behind it.
 //
 // Theory of operation
 //
@@ -12,10 +11,10 @@
 //   it on its own keyspace at once, and its changes become one entry with the answers; they leave once the entry is
 //   committed. Reads run here, behind a round that the leader vouches for.
 //
-//   **One keyspace.** `position` is the last entry that it has. At a follower that is what is committed; at the
-//   leader it is ahead. Who was shown something of that is answered once it is committed. A leader that was cut off
-//   may have run what the others never hear of: where its log is cut below `position` the keyspace is read again from
-//   the disk (`reopen`), while this replica says nothing.
+//   **One keyspace.** `position` is the last entry that it has. At a follower that is what is committed; at the leader it is
+//   ahead. A client that has read an uncommitted change is answered once it is committed. A leader that was cut off may have run
+//   what the others never hear of: where its log is cut below `position` the keyspace is read again from the disk (`reopen`),
+//   while this replica says nothing.
 //
 //   **Snapshots**, for the own disk and for others, hold what is committed and nothing else. So a leader lets requests
 //   wait for a moment until it isn't ahead any more.
@@ -26,23 +25,23 @@ package struct StrongReplica {
     package typealias Effect = StateReplica.Effect
 
     package struct Settings: Sendable {
-        /// What names this replica permanently: its directory's, 16 random bytes.
+        /// This replica's permanent name: its directory's 16 random bytes.
         package var name: [UInt8]
-        /// Of the files: the workload's, and another than an eventual state's.
+        /// The group in the file headers: specific to the workload, and different from an eventual state's.
         package var files: StateGroup
         /// The group that this replica is to begin, where its directory is empty; nil: it waits for one that is there.
         package var founds: UInt64?
         package var server: StateConfiguration
-        /// How the group keeps time, and how many of it vote.
+        /// The group's timeouts and its number of voters.
         package var core: RaftConfiguration
-        /// Random, for the keyspace's hashes and dice, and for elections.
+        /// A random seed for the keyspace's hashes and random choices, and for elections.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// It runs beside others, maybe for a moment only.
+        /// This replica runs beside others, maybe for a moment only.
         package var isGuest = false
-        /// What the files bear of the workload's other kind of state.
+        /// The group in the file headers of the workload's other kind of state.
         package var otherFiles: StateGroup?
-        /// As `mesh state` takes it, and where its files are: for what a person is told.
+        /// The workload's name as `mesh state` takes it, and its directory, for messages to the user.
         package var workload = "NAME"
         package var directory = "the directory"
 
@@ -87,19 +86,19 @@ package struct StrongReplica {
         set { server.position = newValue }
     }
     var peers: [StrongPeer] = []
-    /// Whose requests went out under a number of the core's, in their order.
+    /// The clients of each submitted Raft request, in order, by request number.
     var asked: [UInt64: [ClientID]] = [:]
     var reading: [UInt64: [ClientID]] = [:]
     var lastRead: UInt64 = 0
     /// Requests that the leader runs once it isn't ahead any more.
     var waiting: [(RaftRequestID, [UInt8])] = []
-    /// The request that ends keys is on its way.
+    /// The number of the pending request that expires keys.
     var endsKeys: UInt64?
     /// Replicas that are about to end, as the leader knows it.
     var leavers: [RaftNodeID] = []
     /// How often other replicas were started, as they have said.
     var incarnations: [RaftNodeID: UInt64] = [:]
-    /// Those that last sent a hello as release 0.1.0.
+    /// Replicas that last sent a hello as release 0.1.0.
     var older: [RaftNodeID] = []
     /// The keyspace events that the others know this replica to publish.
     var announcedEvents: KeyEventClasses = []
@@ -111,13 +110,13 @@ package struct StrongReplica {
     var hasDiverged = false
     /// Another replica was asked to lead meanwhile.
     var isReplaced = false
-    /// That log has come to its end; and what the disk still has to do, of any log.
+    /// Whether the old log has closed, and the number of outstanding disk jobs of any log.
     var isClosed = false
     var jobs = 0
-    /// What came while the log was read again.
+    /// Records that arrived while the log was being read again.
     var lateRecords: [RaftRecord] = []
     var lateReads: [UInt64] = []
-    /// What is wrong with the group, as the owner knows it; what may be, and since when; and what was told of it.
+    /// The group's problem as the owner knows it; a suspected problem and its start; and the problem that was reported.
     var trouble: GroupTrouble?
     var suspicion: GroupTrouble?
     var suspectedAt = MonotonicTime(nanoseconds: 0)
@@ -125,7 +124,7 @@ package struct StrongReplica {
     var nextCheck = MonotonicTime(nanoseconds: 0)
     /// The disk has forgotten what this replica has said.
     var isOutdated = false
-    /// What others hear while this replica's thread is busy, as the owner last got it, and what it was made of.
+    /// The keepalive for when this replica's thread is busy, as the owner last got it, and the values that it was built from.
     var pulse: GroupKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
@@ -136,7 +135,7 @@ package struct StrongReplica {
     var effects: [Effect] = []
     let published = PublishedMessages()
     let facts = GroupFacts()
-    /// A turn has passed since they were gathered.
+    /// A turn has passed since the facts were gathered.
     var areFactsOld = true
     var hooks: StateHooks
 
@@ -158,7 +157,7 @@ package struct StrongReplica {
         return false
     }
 
-    /// What this replica is called in the group.
+    /// A replica's ID in the group.
     package static func node(named name: [UInt8]) -> RaftNodeID {
         RaftNodeID(name.prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
     }
@@ -188,7 +187,7 @@ package struct StrongReplica {
 
     // MARK: Time and turns
 
-    /// Does what time has made due, and asks the group what clients want.
+    /// Runs due timers, and submits the clients' requests to the group.
     package mutating func endTurn(at now: Now, effects out: inout [Effect]) {
         if isServing {
             server.advance(to: clock.now(now))
@@ -230,7 +229,7 @@ package struct StrongReplica {
         effects.removeAll(keepingCapacity: true)
     }
 
-    /// Lets the core and the disk have all that came in, until nothing follows from it any more.
+    /// Feeds all pending input to Raft and the storage, until they produce no more effects.
     mutating func turn(at now: Now) {
         var isGoing = true
         while isGoing, isServing {
@@ -248,8 +247,8 @@ package struct StrongReplica {
 }
 
 extension Limits {
-    /// A request, and so a string: with its changes it has to fit one entry.
+    /// The size of a request, and so of a string. With its changes it has to fit one entry.
     static let groupRequestBytesMaximum = 32 << 20
-    /// What one request may change, and be answered: what a message to another replica, and a record of the disk, hold.
+    /// The size of one request's changes and answers, which have to fit a message to another replica and a record on the disk.
     static let groupEntryBytesMaximum = 90 << 20
 }

@@ -1,4 +1,4 @@
-// One value that several replicas may write: a string, a field, a member, a score, an expiry.
+// A value that several replicas may write: a string, a field, a member, a score, an expiry.
 //
 // Theory of operation
 //
@@ -6,12 +6,11 @@
 //   each with its dot, and sums. A sum is one replica's: only that replica adds to it, so two states of it
 //   are ordered by its last change, and the later includes the earlier.
 //
-//   A write or a removal takes away what lies below its context. Of a sum that goes on beyond it, it takes
-//   away as much as it had seen (`floor`); hence ZADD 4.1, then ZREM ∥ ZINCRBY 2 leaves 2. A sum of which
-//   nothing is left is hollow: invisible, but kept until its replica knows of the removal and so begins a new
-//   one, since until then that replica goes on counting from the old.
+//   A write or a removal takes away everything that its context covers. From a sum that has grown since, it takes only the part
+//   that it had seen (`floor`); hence ZADD 4.1, then ZREM ∥ ZINCRBY 2 leaves 2. A fully removed sum is hollow: invisible, but
+//   kept until its replica knows of the removal and begins a new one, since until then that replica keeps adding to the old sum.
 
-/// What a cell can hold, and how its sums add.
+/// A type of value that a cell can hold, with the addition of its sums.
 protocol CellValue: Hashable, Sendable {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64
@@ -40,16 +39,16 @@ struct Sum: Hashable, Sendable {
     var isHollow: Bool { floor >= last }
 }
 
-/// What a change had seen.
+/// A change's causal context: the changes that its origin had seen.
 struct Context {
-    /// By the replica's place in the store's table.
+    /// Indexed like the store's replica table.
     var counters: [UInt64]
-    /// Whose change it is, and whose store it comes to.
+    /// The indices of the replica that made the change, and of the replica that applies it.
     var actor: Int
     var own: Int
-    /// One's own change: everything has been seen.
+    /// The change is this replica's own, and so has seen everything.
     var isLocal = false
-    /// What had been seen of sums that may have gone on since, by their start.
+    /// The observed part of each sum that may have grown since, keyed by the sum's start.
     var resets: [LocalDot: (last: UInt64, total: UInt64)] = [:]
 
     func covers(_ dot: LocalDot) -> Bool {
@@ -77,13 +76,13 @@ enum Cell<Value: CellValue>: Sendable {
         }
     }
 
-    /// Nothing at all is left of it.
+    /// The cell holds nothing, not even a hollow sum.
     var isEmpty: Bool {
         if case .many(let parts) = self { return parts.registers.isEmpty && parts.sums.isEmpty }
         return false
     }
 
-    /// Somebody may see it.
+    /// The cell is visible to clients.
     var isLive: Bool {
         if case .many(let parts) = self {
             return !parts.registers.isEmpty || parts.sums.contains { !$0.isHollow }
@@ -114,7 +113,7 @@ enum Cell<Value: CellValue>: Sendable {
         }
     }
 
-    /// What a removal of it must say of its sums.
+    /// The resets that a removal of this cell must carry for its sums.
     func resets(_ replicas: ReplicaTable) -> [Reset] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
@@ -148,12 +147,12 @@ extension Cell {
         self = Cell(parts)
     }
 
-    /// What is left of a sum; nil: nothing that need be kept.
+    /// The remainder of a sum after a removal; nil if nothing needs to be kept.
     private static func reset(_ sum: Sum, _ context: Context) -> Sum? {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(LocalDot(sum.start.replica, sum.last)) {
-            // Its own replica, be it the actor or this one, begins a new sum after this.
+            // If the sum belongs to the actor or to this replica, its owner begins a new sum after this.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
             return begins ? nil : sum.hollow
         }

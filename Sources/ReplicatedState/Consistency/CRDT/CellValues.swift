@@ -1,4 +1,4 @@
-// What cells hold, and what the users see of them.
+// The types of cell values, and how they are shown to clients.
 
 import Primitives
 
@@ -11,7 +11,7 @@ extension ByteString: CellValue {
     init(decimal value: Int64) { self.init(DecimalText.bytes(of: value)) }
 }
 
-/// A set's member: it is there, and that is all.
+/// A set's member, which has no value besides its presence.
 struct Presence: CellValue {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left }
@@ -21,7 +21,7 @@ struct Presence: CellValue {
 
 /// A sorted set's score.
 struct Score: CellValue {
-    /// Of a Double; by bits, so that no two spellings of one score are equal.
+    /// A Double's bit pattern, so that different representations of one score aren't equal.
     var bits: UInt64
 
     var value: Double { Double(bitPattern: bits) }
@@ -36,7 +36,7 @@ struct Score: CellValue {
     func combine(into hash: inout StableHash) { hash.combine(bits) }
 }
 
-/// When a key ends: the longest wins.
+/// A key's expiry; the latest wins.
 struct Expiry: CellValue {
     /// Since 1970; `never` is longer than any.
     var milliseconds: Int64
@@ -59,7 +59,7 @@ struct Expiry: CellValue {
 // MARK: - What is shown
 
 extension Cell<ByteString> {
-    /// The value, with the sums where it is an integer or nothing; beyond 64 bits the nearest that fits.
+    /// The value, plus the sums if it is an integer or absent. Saturates at 64 bits.
     func shown(_ replicas: ReplicaTable) -> ByteString? {
         let winner = winner(replicas)
         let sums = countedSums(replicas)

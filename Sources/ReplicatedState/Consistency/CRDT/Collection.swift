@@ -1,7 +1,7 @@
 /// The cells of a hash, a set or a sorted set, by field or member.
 struct CellCollection<Value: CellValue>: Sendable {
     private(set) var cells: [ByteString: Cell<Value>] = [:]
-    /// Cells of which nothing shows.
+    /// The number of invisible cells.
     private(set) var hollow = 0
     /// Cells with sums, or with several values.
     private(set) var compound = 0
@@ -34,15 +34,15 @@ struct CellCollection<Value: CellValue>: Sendable {
         if !cell.isLive { hollow += step }
     }
 
-    /// A cell of a name that has none.
+    /// Adds a cell under a name that has none yet.
     mutating func insert(_ name: ByteString, _ cell: Cell<Value>) {
         cells[name] = cell
         count(cell, 1)
     }
 
-    /// Takes away what the context covers, of every cell.
+    /// Removes from every cell the changes that the context covers.
     ///
-    /// - Returns: The names of which something is gone, sorted, where `reports`.
+    /// - Returns: The names of the affected cells, sorted, if `reports`.
     mutating func removeAll(_ context: Context, reports: Bool) -> [ByteString] {
         var changed: [ByteString] = []
         let old = cells

@@ -1,4 +1,4 @@
-// What one replica tells the others of a command, or of several: operations with consecutive dots.
+// A delta carries the changes of one or more commands to other replicas: operations with consecutive dots.
 
 import Primitives
 
@@ -10,13 +10,13 @@ package struct Delta: Hashable, Sendable {
     /// The counter of the first operation. The first of a replica is 1.
     package let from: UInt64
     package let time: HybridTime
-    /// What the origin had seen, as far as that changed since its delta before this one. Sorted by replica;
-    /// the origin itself isn't named.
+    /// The entries of the origin's version vector that have changed since its previous delta. Sorted by replica; the origin
+    /// itself isn't named.
     package let dependencies: VersionVector
     let operations: [Operation]
-    /// Every replica that it names but its origin. Sorted.
+    /// Every replica that the delta names, except its origin. Sorted.
     let others: [ReplicaID]
-    /// Replicas that it names and whose end the origin had seen before. Sorted.
+    /// Replicas that the delta names and whose end the origin had seen before. Sorted.
     let sealed: [ReplicaID]
 
     package var to: UInt64 { from &+ UInt64(operations.count) &- 1 }
@@ -38,7 +38,7 @@ package struct Delta: Hashable, Sendable {
 extension Delta {
     package func encoded() -> [UInt8] { encoded(behind: [], count: 0) }
 
-    /// - Parameter strings: so many operations that precede its own, encoded, which name no replica.
+    /// - Parameter strings: `count` encoded operations that precede the delta's own, and name no replica.
     func encoded(behind strings: [UInt8], count: Int) -> [UInt8] {
         let table = replicaTable()
         var out = CompactWriter()
@@ -114,7 +114,7 @@ extension Delta {
         self.init(
             origin: origin, from: from, time: time, dependencies: dependencies, operations: operations
         ) { sealed.contains($0) }
-        // A table that names more than the delta does is a second spelling of it.
+        // A table with unused replicas would be a second encoding of the same delta.
         guard replicaTable() == table else { throw .notCanonical(at: 0) }
     }
 }

@@ -2,8 +2,8 @@ import Primitives
 
 /// The deltas of each origin that some replica may still lack, encoded, in order and without gaps.
 ///
-/// Bounded in bytes: beyond the bound the oldest of the origin with the most go, and a replica that lacks
-/// them is brought up to date by reconciliation.
+/// Bounded in bytes: past the bound, the largest origin's oldest deltas are dropped, and a replica that lacks them is brought up
+/// to date by reconciliation.
 package struct DeltaLog: Sendable {
     package struct Record: Sendable {
         package let from: UInt64
@@ -23,7 +23,7 @@ package struct DeltaLog: Sendable {
     package private(set) var recordCount = 0
     var bytesMaximum = Limits.deltaLogBytesMaximum
 
-    /// About what it takes in memory.
+    /// The log's approximate size in memory.
     package var weight: Int { byteCount + recordCount * DeltaLog.recordWeight }
     private static let recordWeight = 64
 
@@ -50,9 +50,9 @@ package struct DeltaLog: Sendable {
         return records[low...]
     }
 
-    /// Forgets what every replica has.
+    /// Drops the deltas that every replica has.
     ///
-    /// - Parameter least: so much of the log stays all the same.
+    /// - Parameter least: the amount of the log that is kept regardless.
     mutating func drop(of origin: Int, upTo counter: UInt64, leaving least: Int = 0) {
         guard origin < origins.count else { return }
         while weight > least, origins[origin].head < origins[origin].records.count,

@@ -17,7 +17,7 @@ struct Entry: Sendable {
     var plain: Register<ByteString>? { if case .plain(let register) = storage { register } else { nil } }
     private var box: Box? { if case .boxed(let box) = storage { box } else { nil } }
 
-    /// A key of each type, where replicas gave it several; of those one is shown.
+    /// A key's contents for each type, since replicas may give it several. Only one type is shown.
     struct Contents: Sendable {
         var string: Cell<ByteString>?
         var hash = CellCollection<ByteString>()
@@ -27,8 +27,7 @@ struct Entry: Sendable {
         /// A stream's entries by their ids.
         var entries = CellCollection<ByteString>()
         var expiry: Cell<Expiry>?
-        /// The keyspace has removed the key since its time, which was this, had come; the deletion is left
-        /// to the replica that set it.
+        /// The expiry at which the keyspace removed the key. The replica that set this expiry is to replicate the deletion.
         var hiddenAt: Expiry?
     }
 
@@ -61,7 +60,7 @@ struct Entry: Sendable {
         return box ?? Box(contents)
     }
 
-    /// The one is a copy of the other, and neither was changed since; or both are one value that equals.
+    /// Whether the entries are unchanged copies of each other, or hold equal plain values.
     func isSame(as other: Entry) -> Bool {
         if let box { return box === other.box }
         return plain != nil && plain?.dot == other.plain?.dot && other.box == nil
@@ -91,7 +90,7 @@ extension Entry.Contents {
             && expiry == nil
     }
 
-    /// Something that is kept without being shown, and can go once everybody knows.
+    /// Whether the entry holds invisible data, which can go once every replica has seen it.
     var isUnsettled: Bool {
         (string.map { !$0.isLive } ?? false) || hash.hollow > 0 || scores.hollow > 0
             || (expiry != nil && kind == nil)

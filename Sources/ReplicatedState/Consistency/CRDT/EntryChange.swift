@@ -1,4 +1,4 @@
-// An operation comes to a key: what it changes, and what the keyspace is told of it.
+// Applies an operation to a key, and derives the mutations for the keyspace.
 
 /// An operation with all that is known of it.
 struct Change {
@@ -7,12 +7,12 @@ struct Change {
     let time: HybridTime
     let context: Context
     let replicas: ReplicaTable
-    /// Whether the keyspace is to be told; it knows of its own.
+    /// Whether the keyspace needs mutations; it already has local changes.
     var reports: Bool { !context.isLocal }
 }
 
 extension Entry.Contents {
-    /// - Parameter mutations: gets what brings the keyspace from what this key showed to what it shows now.
+    /// - Parameter mutations: receives the mutations that bring the keyspace to the key's new contents.
     mutating func apply(_ change: Change, _ mutations: inout [Mutation]) {
         guard change.reports else {
             var none: [Mutation] = []
@@ -28,7 +28,7 @@ extension Entry.Contents {
         let after = kind
         let expiry = shownExpiry(change.replicas)
         if let hidden = hiddenAt {
-            // Until its time is another one, the key stays away.
+            // The key stays hidden until its expiry changes.
             if after != nil, expiry == hidden { return }
             hiddenAt = nil
         }
@@ -53,7 +53,7 @@ extension Entry.Contents {
         }
     }
 
-    /// Everything of one type, for a keyspace that has nothing of the key.
+    /// Emits all contents of one type, for a keyspace that lacks the key.
     func show(
         _ kind: ContentKind, of key: ByteString, _ replicas: ReplicaTable, _ mutations: inout [Mutation]
     ) {
@@ -217,8 +217,8 @@ extension Entry.Contents {
 extension CellCollection {
     /// Changes one cell.
     ///
-    /// - Returns: What it shows then, inside nil for nothing; nil where that is what it showed before, or the keyspace
-    ///   isn't to be told.
+    /// - Returns: The cell's new visible value, or `.some(nil)` if it has none; nil if that is unchanged, or the keyspace needs
+    ///   no mutations.
     fileprivate mutating func change<Shown: Equatable>(
         _ name: ByteString, _ change: Change, _ shown: (Cell<Value>, ReplicaTable) -> Shown?,
         _ body: (inout Cell<Value>) -> Void

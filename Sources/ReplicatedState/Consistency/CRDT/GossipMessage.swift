@@ -1,4 +1,4 @@
-// What two replicas say to each other. Each message is a version, a kind and its fields, and at most
+// Gossip messages between two replicas. Each message is a version, a kind and its fields, and at most
 // `Limits.gossipMessageBytesMaximum` bytes long.
 
 import Primitives
@@ -11,27 +11,27 @@ enum GossipMessage: Hashable, Sendable {
     case deltas([[UInt8]])
     /// A piece of a delta that doesn't fit one message.
     case part(Part)
-    /// What the sender has seen of these replicas by now, and how much it has of a delta in pieces.
+    /// The sender's current counters for these replicas, and its progress in a delta that arrives in pieces.
     case acknowledgement(VersionVector, PartProgress?)
-    /// The sender has seen more of this replica than it can tell change by change.
+    /// The sender has seen changes of this replica that its log no longer holds.
     case truncated(ReplicaID)
-    /// How the receiver's state differs from the sender's in these ranges is wanted.
+    /// Asks how the receiver's state differs from the sender's in these ranges.
     case rangesAsked(session: UInt64, round: UInt64, [RangeQuestion])
     case rangesAnswered(session: UInt64, round: UInt64, [RangeAnswer])
-    /// The stream of what was taken of the receiver's state is wanted from here on.
+    /// Requests the stream of the selected ranges of the receiver's state, from this offset on.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StatePiece)
-    /// The receiver's digest isn't taken, under the name that it said; permanently: no later epoch's would be.
+    /// The receiver's digest is refused under this name; if permanent, in every later epoch too.
     case refused(ReplicaID, isPermanent: Bool)
 
-    /// Who the sender is and what it has seen.
+    /// The sender's identity and the changes that it has seen.
     struct Digest: Hashable, Sendable {
         var group: StateGroup?
         var replica: ReplicaID
         var version: VersionVector
-        /// It wants to hear the same.
+        /// The sender wants a digest in return.
         var wantsAnswer: Bool
-        /// Of the sender's digests.
+        /// The sequence number among the sender's digests.
         var number: UInt64
         /// See `ReplicatedStore.birth` and `lastSeal`.
         var birth: HybridTime
@@ -50,7 +50,7 @@ enum GossipMessage: Hashable, Sendable {
     struct Part: Hashable, Sendable {
         var origin: ReplicaID
         var from: UInt64
-        /// Of the whole delta, in bytes.
+        /// The size of the whole delta, in bytes.
         var total: UInt64
         var offset: UInt64
         var bytes: [UInt8]
@@ -59,7 +59,7 @@ enum GossipMessage: Hashable, Sendable {
     struct PartProgress: Hashable, Sendable {
         var origin: ReplicaID
         var from: UInt64
-        /// So many bytes from the start are there.
+        /// The number of bytes that have arrived, counted from the start.
         var offset: UInt64
     }
 }

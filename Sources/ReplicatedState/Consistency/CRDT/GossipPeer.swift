@@ -1,20 +1,20 @@
-// One peer: what it is known to have, and what is on its way to it.
+// The gossip state of one peer: the changes that it is known to have, and those in flight to it.
 
 import Primitives
 
 extension StateGossip {
     struct Peer: Sendable {
         let id: InstanceID
-        /// As its first digest says.
+        /// The peer's replica, from its first digest.
         var replica: ReplicaID?
-        /// Of its last digest.
+        /// The number of the peer's last digest.
         var digestNumber: UInt64 = 0
-        /// What it has said that it has, or has sent itself.
+        /// The changes that the peer has reported having, or has sent itself.
         var known = VersionVector()
-        /// What has been sent, or was known already.
+        /// The changes that were sent to the peer, or that it already had.
         var sent = VersionVector()
         var lastDigest: VersionVector?
-        /// Other origins whose deltas it is sent.
+        /// Other origins whose deltas are relayed to the peer.
         var relays: [ReplicaID] = []
         var flights: [Flight] = []
         var inFlight = 0
@@ -23,9 +23,9 @@ extension StateGossip {
         /// A piece has been acknowledged since the last digest.
         var hasProgressed = false
         var assembly = PartAssembly()
-        /// It knows, since its last digest, that the log can't help it.
+        /// The peer has been told, since its last digest, that the log lacks deltas that it needs.
         var isToldTruncated = false
-        /// It has said last that it takes nothing from here.
+        /// The peer last reported that it refuses this replica's messages.
         var refuses = false
         var fetch: StateFetch?
         var serve: StateServe?
@@ -55,7 +55,7 @@ extension StateGossip.Peer {
         }
     }
 
-    /// It has told the same of this origin twice.
+    /// Whether the peer has made no progress on this origin since its last digest.
     func stalls(_ origin: ReplicaID) -> Bool {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
@@ -97,9 +97,9 @@ extension StateGossip.Peer {
 // MARK: - Sending
 
 extension StateGossip {
-    /// Sends what the peer lacks of our own deltas, and of those that it is relayed, as far as there is room.
+    /// Sends the local and relayed deltas that the peer lacks, as far as the window allows.
     mutating func pump(_ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]) {
-        // Before its first digest nobody knows what it has.
+        // The peer's version is unknown before its first digest.
         guard peers[index].lastDigest != nil else { return }
         push(store.replica, index, store, &effects)
         for origin in peers[index].relays {

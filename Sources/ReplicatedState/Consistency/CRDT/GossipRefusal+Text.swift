@@ -1,4 +1,4 @@
-// What the log says of another replica's messages that aren't taken, and what can be done about it.
+// Log texts that explain why another replica's messages are refused, and how to fix that.
 
 import Primitives
 

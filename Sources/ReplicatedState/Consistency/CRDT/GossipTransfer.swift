@@ -1,8 +1,8 @@
-// A replica that lacks what the logs have lost takes over what a peer has and it hasn't.
+// State transfer, for a replica that lacks changes which the logs no longer hold.
 //
-// The one that lacks it asks which ranges of the keys differ (see StateRanges.swift), and then for the stream of
-// an export of those from an offset on; the peer answers with a window of pieces. What is lost shows as no
-// progress from one second to the next, and is asked for again. The import is merged at its end, in one step.
+// The replica asks which key ranges differ (see StateRanges.swift), and then for an export of those, from an offset on; the peer
+// answers with a window of pieces. A loss shows as a second without progress, and the request is repeated. The import is merged
+// at its end, in one step.
 
 import Primitives
 
@@ -10,7 +10,7 @@ struct StateFetch: Sendable {
     let session: UInt64
     var comparison: RangeComparison
     var state = StateImport()
-    /// So much is here without a gap.
+    /// The number of bytes received without a gap.
     var offset: UInt64 = 0
     var asked: UInt64 = 0
     var progressAtTick: UInt64?
@@ -24,7 +24,7 @@ struct StateServe: Sendable {
     let session: UInt64
     let ranges: StateRanges
     var taken: Set<KeyRange> = []
-    /// From the first time that the stream is wanted.
+    /// Created at the first request for the stream.
     var export: StateExport?
     /// Pieces that may have to be sent again; the first begins at `offset`.
     var pieces: [[UInt8]] = []
@@ -37,20 +37,20 @@ extension StateGossip {
     static let windowPieces = 16
     private static let pieceBytes = Limits.gossipMessageBytesMaximum - GossipMessage.overhead
 
-    /// The peer can't tell us change by change what we lack.
+    /// Starts a state transfer, since the peer's log lacks deltas that this replica needs.
     mutating func beginTransfer(
         _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         if store.hasAll(of: origin) {
-            // Of those that were sealed all is here, though the version doesn't say so. Unless the peer hears of
-            // it, it says this again each second, and never what else its log can't help with.
+            // All changes of a sealed replica are here, though the version omits them. Unless the peer is told, it reports this
+            // origin again each second, and never the other gaps in its log.
             var all = VersionVector()
             all[origin] = LocalDot.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
         }
         guard !peers.contains(where: { $0.fetch != nil }) else { return }
         sessions &+= 1
-        // Sessions of an earlier life of ours aren't taken for this one.
+        // Sessions from before a restart must not be mistaken for this one.
         var name = StableHash()
         name.combine(now.monotonic.nanoseconds)
         name.combine(sessions)
@@ -59,7 +59,7 @@ extension StateGossip {
         ask(fetch, index, &effects)
     }
 
-    /// What comes next, or again.
+    /// Sends the transfer's next request, or repeats the last one.
     private mutating func ask(_ fetch: StateFetch, _ index: Int, _ effects: inout [Effect]) {
         if fetch.comparison.isFinished {
             send(.stateWanted(session: fetch.session, offset: fetch.offset), index, &effects)
@@ -105,7 +105,7 @@ extension StateGossip {
             if answer == .taken { serve.taken.insert(question.range) }
             answers.append(answer)
         }
-        // Whoever keeps to the limit splits none of the ranges beyond it, at most 16 of each that it had asked of.
+        // A correct peer splits no ranges past the limit, so it takes at most 16 parts of each range that it had asked about.
         guard serve.taken.count <= Limits.reconciledRangesMaximum * 17 else { return }
         peers[index].serve = serve
         send(.rangesAnswered(session: session, round: round, answers), index, &effects)
@@ -177,7 +177,7 @@ extension StateGossip {
         _ effects: inout [Effect]
     ) {
         do throws(JoinError) {
-            // Places that were given to others since would be taken for theirs.
+            // A replica index that was reused since the comparison would name the wrong replica.
             let held = fetch.comparison.held()
             guard held.own.replicas.removals == store.replicas.removals else { return }
             let mutations = try store.merge(fetch.state, held, at: now)
@@ -193,7 +193,7 @@ extension StateGossip {
 }
 
 extension StateServe {
-    /// Makes pieces, until as many as allowed may have to be sent again.
+    /// Produces pieces until the window of unacknowledged ones is full.
     fileprivate mutating func fill(_ count: Int, _ bytes: Int) {
         var export = export ?? StateExport(ranges.store, keys: taken.flatMap { ranges.keys(in: $0) })
         while pieces.count < count, !isFinished {

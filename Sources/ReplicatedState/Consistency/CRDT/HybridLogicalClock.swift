@@ -30,7 +30,7 @@ package struct HybridLogicalClock: Sendable {
 
     package init() {}
 
-    /// A time for a change of one's own, later than all before.
+    /// A timestamp for a local change, later than all earlier ones.
     package mutating func tick(_ wall: WallTime) -> HybridTime {
         let physical = HybridTime(wall)
         latest = physical > latest ? physical : HybridTime(raw: latest.raw &+ 1)
@@ -46,6 +46,6 @@ package struct HybridLogicalClock: Sendable {
         latest = max(latest, time)
     }
 
-    /// What was seen before the last start.
+    /// Advances the clock to a time that was seen before the last start.
     package mutating func restore(_ time: HybridTime) { latest = max(latest, time) }
 }

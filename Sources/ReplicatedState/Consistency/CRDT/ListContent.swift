@@ -1,4 +1,4 @@
-/// The elements of a list, in the order of their places, found by place and by index in O(log n).
+/// The elements of a list, in the order of their positions, found by position and by index in O(log n).
 ///
 /// They lie in leaves of at most `leafMaximum`; a binary indexed tree counts the elements of the leaves. An
 /// insertion moves one leaf's elements; a split or a merge, which comes once in many insertions, counts again.
@@ -101,7 +101,7 @@ extension ListContent {
         }
     }
 
-    /// Takes away what the context covers, of every element.
+    /// Removes from every element the changes that the context covers.
     mutating func removeAll(_ change: Change, _ mutations: inout [Mutation]) {
         guard count > 0 else { return }
         var left: [Element] = []
@@ -125,11 +125,11 @@ extension ListContent {
 // MARK: - Leaves
 
 extension ListContent {
-    /// Where the place is, or would be inserted.
+    /// Where the position is, or would be inserted.
     private func search(_ position: ListPosition, _ order: ListOrder) -> (
         leaf: Int, offset: Int, isThere: Bool
     ) {
-        // The last leaf that doesn't begin behind the place.
+        // The last leaf that doesn't begin after the position.
         var low = 0
         var high = leaves.count
         while low < high {
@@ -170,7 +170,7 @@ extension ListContent {
         }
         leaves[leaf].insert(element, at: offset)
         guard leaves[leaf].count > ListContent.leafMaximum else { return counts.add(1, at: leaf) }
-        // What is pushed at the end leaves a full leaf behind.
+        // An append at the end leaves the old leaf full.
         let isAtEnd = leaf == leaves.count - 1 && offset == leaves[leaf].count - 1
         let half = isAtEnd ? leaves[leaf].count - 1 : leaves[leaf].count / 2
         leaves.insert(Array(leaves[leaf][half...]), at: leaf + 1)
@@ -222,7 +222,7 @@ extension [Mutation] {
     }
 }
 
-/// Counts in a row, their sums from the start, and the place of the nth of all: a binary indexed tree (Fenwick).
+/// A binary indexed (Fenwick) tree over counts: gives prefix sums, and locates the nth item.
 struct IndexedCounts: Sendable {
     private var tree: [Int] = []
 
@@ -255,7 +255,7 @@ struct IndexedCounts: Sendable {
         return sum
     }
 
-    /// Which count the `index`th of all lies in, and where.
+    /// The count that contains the `index`th item, and the item's offset in it.
     func locate(_ index: Int) -> (position: Int, offset: Int) {
         var position = 0
         var rest = index

@@ -1,15 +1,13 @@
-// Where the elements of a list stand, permanently and at every replica.
+// The positions of a list's elements, which are permanent and the same at every replica.
 //
 // Theory of operation
 //
-//   An element's place is a path of steps, compared step by step, a path before those that go on from it. The
-//   last step carries the dot of the insertion, so that no two places are equal. Places name no neighbours;
-//   so nothing is kept of elements that are gone.
+//   A position is a path of steps, compared step by step; a path sorts before its extensions. The last step carries the dot of
+//   the insertion, so that no two positions are equal. Positions name no neighbours, so removed elements leave nothing behind.
 //
-//   What is pushed at an end gets the hybrid time as its digit, positive on the right and negative on the
-//   left: concurrent pushes end up in the order of their times. What is inserted between two elements gets a
-//   digit between theirs, or goes on from the left one's path. Elements inserted at once share a path and
-//   count `offset`, so that two concurrent runs never interleave.
+//   An element pushed at an end gets the hybrid time as its digit, positive on the right and negative on the left: concurrent
+//   pushes end up in the order of their times. An element inserted between two others gets a digit between theirs, or extends the
+//   left one's path. Elements inserted together share a path and count `offset`, so that two concurrent runs never interleave.
 
 /// A `ListPath` with the dots of one store.
 struct ListPosition: Sendable {
@@ -51,7 +49,7 @@ struct ListPosition: Sendable {
 
     var steps: [Step] { [first] + (rest ?? []) }
 
-    /// The place `distance` further on in the same run.
+    /// The position `distance` further on in the same run.
     func advanced(by distance: Int) -> ListPosition {
         var copy = self
         if let last = rest?.indices.last {
@@ -70,13 +68,13 @@ struct ListPosition: Sendable {
     }
 }
 
-/// The order of places.
+/// The order of positions.
 struct ListOrder {
     let replicas: ReplicaTable
 
     func precedes(_ left: ListPosition, _ right: ListPosition) -> Bool { compare(left, right) < 0 }
 
-    /// Below zero, zero, above zero: as the left place stands before, at or behind the right.
+    /// Negative, zero or positive if the left position is before, at or after the right.
     func compare(_ left: ListPosition, _ right: ListPosition) -> Int {
         for index in 0..<min(left.count, right.count) {
             let order = compare(left[index], right[index])
@@ -92,7 +90,7 @@ struct ListOrder {
         return 0
     }
 
-    /// A place between two neighbours, nil at an end, for what is inserted at `time` by the change `dot`.
+    /// A position between two neighbours (nil at an end), for an insertion at `time` by the change `dot`.
     func between(
         _ left: ListPosition?, _ right: ListPosition?, _ dot: LocalDot, _ time: HybridTime
     ) -> ListPosition {
@@ -108,7 +106,7 @@ struct ListOrder {
         while common < min(left.count, right.count), compare(left[common], right[common]) == 0 { common += 1 }
         var steps = left.steps
         if common == left.count {
-            // The right one goes on from the left.
+            // The right path extends the left.
             steps.append(.init(digit: right[common].digit &- 1, dot: dot, offset: 0))
         } else if left.count - 1 > common || right[common].digit &- left[common].digit >= 2 {
             let last = steps.count - 1

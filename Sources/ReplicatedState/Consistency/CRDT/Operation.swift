@@ -1,4 +1,4 @@
-// What a change is when it travels: one operation, with one dot.
+// A change in its replicated form: one operation, with one dot.
 //
 // Theory of operation
 //
@@ -16,7 +16,7 @@ package enum ContentKind: UInt8, CaseIterable, Sendable {
     case hash, list, set, sorted, stream
 }
 
-/// How much of one replica's sum somebody had seen: up to its change `last`, and `total` by then.
+/// The observed part of one replica's sum: up to its change `last`, when the sum was `total`.
 struct Reset: Hashable, Sendable {
     /// The first change of the sum, which names it.
     var start: Dot
@@ -39,7 +39,7 @@ struct Operation: Hashable, Sendable {
     enum Action: Hashable, Sendable {
         case deleteAll([Reset])
         case delete([Reset])
-        /// A deletion because the key's time had come.
+        /// A deletion because the key has expired.
         case expire([Reset])
         /// Milliseconds since 1970; nil: never.
         case setExpiry(Int64?)
@@ -59,15 +59,15 @@ struct Operation: Hashable, Sendable {
         case insert(ListPath, [ByteString])
         case setElement(ListPath, ByteString)
         case removeElements([ListPath])
-        /// All of a replica ends with this change of it. Of no key.
+        /// Declares this dot the last change of its replica. Has no key.
         case seal(Dot)
-        /// Its replica is there, and writes nothing else yet. Of no key.
+        /// Announces a replica that has written nothing else yet. Has no key.
         case begin
     }
 
     /// Empty for `deleteAll`, `seal` and `begin`.
     var key: ByteString
-    /// The key was new to the origin: what was said of its expiry before is void.
+    /// The key was new to the origin: any earlier expiry is void.
     var isFresh = false
     var action: Action
 }

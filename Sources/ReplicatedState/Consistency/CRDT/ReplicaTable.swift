@@ -4,15 +4,15 @@ import Primitives
 struct ReplicaTable: Sendable {
     private(set) var names: [ReplicaID] = []
     private var positions: [ReplicaID: Int] = [:]
-    /// Places whose replicas were removed, which hold `nobody`.
+    /// Indices of removed replicas, which hold `nobody`.
     private var free: [Int] = []
 
-    /// How often a place has become free.
+    /// How often an index has become free.
     private(set) var removals = 0
 
     static let nobody = ReplicaID(hash: 0, epoch: 0)
 
-    /// Among few, looking at each is quicker than a hash.
+    /// Up to this many replicas, a linear search is faster than hashing.
     private static let fewMaximum = 16
 
     func position(of replica: ReplicaID) -> Int? {
@@ -21,7 +21,7 @@ struct ReplicaTable: Sendable {
         return names.firstIndex(of: replica)
     }
 
-    /// The place of a replica, which gets one if it has none. Nil: the table is full.
+    /// The index of a replica, which gets one if it has none. Nil: the table is full.
     mutating func intern(_ replica: ReplicaID) -> Int? {
         if let position = position(of: replica) { return position }
         if let position = free.popLast() {
@@ -35,7 +35,7 @@ struct ReplicaTable: Sendable {
         return names.count - 1
     }
 
-    /// No dot of it is in use any more.
+    /// Frees a replica's index. None of its dots may still be in use.
     mutating func remove(_ index: Int) {
         positions[names[index]] = nil
         names[index] = ReplicaTable.nobody
@@ -43,7 +43,7 @@ struct ReplicaTable: Sendable {
         removals += 1
     }
 
-    /// Of replicas.
+    /// The number of replicas.
     var count: Int { positions.count }
 
     mutating func rename(_ index: Int, _ replica: ReplicaID) {
@@ -60,8 +60,7 @@ struct ReplicaTable: Sendable {
         return LocalDot(position, dot.counter)
     }
 
-    /// Whether a value is shown rather than another that is concurrent: the later, and of two of the very
-    /// same time that of the lower replica.
+    /// Whether a value wins over a concurrent one: the later wins, and on a tie the lower replica's.
     func prefers<Value>(_ one: Register<Value>, to other: Register<Value>) -> Bool {
         if let decided = one.value.precedes(other.value) { return decided }
         if one.time != other.time { return one.time > other.time }

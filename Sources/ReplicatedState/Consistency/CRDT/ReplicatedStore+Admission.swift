@@ -1,14 +1,14 @@
-// Who may bring what, now that some have left: see ReplicatedStore+Seal.swift.
+// Decides which replicas and changes are accepted after some replicas have left: see ReplicatedStore+Seal.swift.
 
 extension ReplicatedStore {
-    /// Retired here, and so long ago that only this is left of it.
+    /// Whether the replica was retired here and its name has since been dropped.
     func isForgotten(_ replica: ReplicaID) -> Bool {
         if mutant == .recallsForgotten { return false }
         return replicas.position(of: replica) == nil
             && (forgotten[replica.hash].map { replica.epoch <= $0 } ?? false)
     }
 
-    /// Another replica's digest may be believed.
+    /// Throws unless another replica's digest can be accepted.
     mutating func admit(_ digest: GossipMessage.Digest) throws(JoinError) {
         let replica = digest.replica
         // Two directories with one name, such as a directory and its copy, would use one dot for two changes.
@@ -29,12 +29,12 @@ extension ReplicatedStore {
         try adopt(digest)
     }
 
-    /// In no epoch anything of it is known.
+    /// Whether no epoch of the replica is known.
     private func isUnknown(_ replica: ReplicaID) -> Bool {
         !replicas.names.contains { $0.hash == replica.hash }
     }
 
-    /// Every replica that a digest names is known from here on.
+    /// Registers every replica that a digest names.
     private mutating func adopt(_ digest: GossipMessage.Digest) throws(JoinError) {
         guard intern(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !isForgotten(entry.replica) {
@@ -48,13 +48,13 @@ extension ReplicatedStore {
         }
     }
 
-    /// Its changes may be taken.
+    /// Whether changes from this replica are accepted.
     func isAdmitted(_ replica: ReplicaID?) -> Bool {
         guard let replica, let position = replicas.position(of: replica) else { return false }
         return isLive(position)
     }
 
-    /// Who has seen this much has seen all of the replica, whether its version says so or not.
+    /// Whether this version implies all of the replica's changes, even if it doesn't list them.
     func isSealed(_ replica: ReplicaID, for version: VersionVector) -> Bool {
         guard let position = replicas.position(of: replica), case .sealed(let by, _, _) = standings[position]
         else {
@@ -63,7 +63,7 @@ extension ReplicatedStore {
         return version.covers(replicas.dot(by))
     }
 
-    /// It was sealed or retired.
+    /// Whether the replica was sealed or retired.
     func hasAll(of replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: replica) else { return isForgotten(replica) }
         switch standings[position] {
@@ -82,7 +82,7 @@ extension ReplicatedStore {
 // MARK: - With a whole state
 
 extension ReplicatedStore {
-    /// The places here of the replicas that a state names; of a free place 0.
+    /// The local indices of the replicas that a state names; 0 for a free slot.
     mutating func intern(_ head: StateImport.Head) throws(JoinError) -> [Int] {
         let horizon = horizon
         var positions: [Int] = []
@@ -97,7 +97,7 @@ extension ReplicatedStore {
             guard let position = intern(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
             guard isNew else { continue }
-            // Whether all of it was seen here once, and forgotten, or nothing of it ever.
+            // Whether the replica was fully seen here and forgotten, rather than never seen.
             var wasSeen = isOld
             switch standing {
             case .retired(let time):
@@ -113,18 +113,18 @@ extension ReplicatedStore {
         return positions
     }
 
-    /// What a state has seen, by the places here.
+    /// The imported state's counters, by this store's replica indices.
     func counters(of head: StateImport.Head, _ positions: [Int]) -> [UInt64] {
         var theirs = [UInt64](repeating: 0, count: seen.count)
         for (index, position) in positions.enumerated() where head.standings[index] != .free {
             theirs[position] = head.seen[index]
         }
-        // Those that they have forgotten they have seen to the end.
+        // The sender has seen all changes of the replicas that it has forgotten.
         for (index, standing) in standings.enumerated() where !positions.contains(index) || index == 0 {
             switch standing {
             case .sealed(let by, let counter, _): if covers(theirs, by) { theirs[index] = counter }
             case .retired(let time):
-                // That they have seen a later seal doesn't say so: two groups may have sealed apart.
+                // Having seen a later seal doesn't prove that: two groups may have sealed independently.
                 if head.horizon >= time || head.hasForgotten(replicas.names[index]) {
                     theirs[index] = seen[index]
                 }
@@ -136,7 +136,7 @@ extension ReplicatedStore {
         return theirs
     }
 
-    /// After the contents: who has left, and who has seen what, as they know it.
+    /// Runs after the contents are merged: adopts the sender's knowledge of departures and of each replica's context.
     mutating func takeStandings(_ head: StateImport.Head, _ positions: [Int]) {
         for (index, position) in positions.enumerated() where head.standings[index] != .free && position != 0
         {
@@ -161,7 +161,7 @@ extension ReplicatedStore {
         removed.formUnion(head.removed)
         for (index, name) in replicas.names.enumerated() where !positions.contains(index) && index != 0 {
             guard standings[index].hasContext else { continue }
-            // What they have forgotten everybody had seen, whatever a crash has taken here.
+            // All replicas had seen an epoch that the sender has forgotten, whatever a crash has lost here.
             if head.hasForgotten(name) { markRetired(index, HybridTime(raw: 0)) }
         }
         for old in head.forgotten { forgotten[old.hash] = max(forgotten[old.hash] ?? 0, old.epoch) }
@@ -170,7 +170,7 @@ extension ReplicatedStore {
 }
 
 extension StateImport.Head {
-    /// A later epoch of it is known there, and all of this one was seen.
+    /// Whether the sender knows a later epoch of the replica, and has seen all of this one.
     fileprivate func hasForgotten(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }

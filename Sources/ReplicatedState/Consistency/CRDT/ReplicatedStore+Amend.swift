@@ -1,11 +1,11 @@
-// What a replica says of keys on which another's change has met its own: see ReplicatedStore+Meet.swift.
+// Writes the follow-up changes for keys on which a remote change conflicted with a local one: see ReplicatedStore+Meet.swift.
 
 import Primitives
 
 extension ReplicatedStore {
-    /// Says what is yet to be said.
+    /// Writes the pending amendments.
     ///
-    /// - Returns: What the keyspace is to be told; `committed` then is what the others are. Nil: nothing.
+    /// - Returns: The mutations for the keyspace, with the delta in `committed`; nil if there is nothing to write.
     package mutating func amend(at now: Now) -> [Mutation]? {
         guard !amendments.isEmpty, !isRestoring, mutant != .neverAmends else { return nil }
         let found = amendments
@@ -13,7 +13,7 @@ extension ReplicatedStore {
         var draft = newDraft(at: now)
         var mutations: [Mutation] = []
         for key in found.keys.sorted() {
-            // Nothing of a key that is gone, unless it comes back.
+            // A deleted key gets no amendment, unless the amendment restores it.
             guard let amendment = found[key], let entry = entries[key], !entry.isHidden else { continue }
             amend(key, amendment, entry.kind, &draft, &mutations)
         }
@@ -29,7 +29,7 @@ extension ReplicatedStore {
     ) {
         if case .returns(let shown, let expiry) = amendment {
             guard expiry == .never || expiry.milliseconds > draft.now.wall.milliseconds else { return }
-            // Of another type it has begun again.
+            // Skip a key that was created again with another type.
             guard kind == nil || kind == shown.first?.contentKind else { return }
             return bringBack(key, shown, expiry, &draft, &mutations)
         }
@@ -67,7 +67,7 @@ extension ReplicatedStore {
         mutations.append(.setExpiry(key, expiry.time))
     }
 
-    /// Writes again what a key has lost of this.
+    /// Writes again the parts of these contents that the key has lost.
     private mutating func bringBack(
         _ key: ByteString, _ shown: [Mutation], _ expiry: Expiry, _ draft: inout Draft,
         _ mutations: inout [Mutation]
@@ -86,7 +86,7 @@ extension ReplicatedStore {
         show(key, &mutations)
     }
 
-    /// All of a key, in the place of what the keyspace has.
+    /// Emits a key's whole contents, replacing the keyspace's.
     private func show(_ key: ByteString, _ mutations: inout [Mutation]) {
         mutations.append(.delete(key))
         guard let contents = entries[key]?.contents, let kind = contents.kind else { return }
@@ -95,7 +95,7 @@ extension ReplicatedStore {
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
-    /// The value is there, or another that somebody has set; what is left of a sum is none.
+    /// Whether the mutation's target has a value, this or another. The remainder of a sum doesn't count.
     private func isThere(_ mutation: Mutation) -> Bool {
         func isSet<Value>(_ cell: Cell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
@@ -133,7 +133,7 @@ extension ReplicatedStore {
         return insertions
     }
 
-    /// An entry whose id another's has gets the next one; the other's stays.
+    /// Gives the next id to a stream entry whose id collides with a remote entry's. The remote entry stays.
     private mutating func move(
         _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout Draft,
         _ mutations: inout [Mutation]
@@ -151,7 +151,7 @@ extension ReplicatedStore {
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
-    /// What was rewritten gives way to what others have and it would add to.
+    /// Withdraws reimported values that would be added on top of other replicas' values.
     private mutating func yield(_ key: ByteString, _ draft: inout Draft, _ mutations: inout [Mutation]) {
         for mutation in withoutReimported(key) { commit(mutation, &draft) }
         show(key, &mutations)

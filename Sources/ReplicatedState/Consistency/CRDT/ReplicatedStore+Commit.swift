@@ -1,11 +1,11 @@
-// What the own workload's commands changed becomes a delta.
+// Turns the changes of local commands into a delta.
 
 import Primitives
 
 extension ReplicatedStore {
     /// Takes over mutations that the keyspace has already made.
     ///
-    /// - Returns: Whether the other replicas must be told something, which `committed` then is.
+    /// - Returns: Whether there is a delta for the other replicas, which is then in `committed`.
     package mutating func commit(_ mutations: ArraySlice<Mutation>, at now: Now) -> Bool {
         var draft = open.take() ?? newDraft(at: now)
         seen[0] += UInt64(draft.stringCount)
@@ -36,9 +36,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Begins the next `commit` with the first of these mutations, as far as they are plain strings, and takes
-    /// them away: while what a command has touched is still in the processor's cache. Until the commit they are
-    /// unseen: nothing tells of them.
+    /// Moves the leading plain-string mutations into the next `commit`, while the command's data is still in the processor's
+    /// cache. They count as unseen until that commit.
     ///
     /// - Parameter positions: guesses at the first keys' indices, each of which saves a lookup where it is right.
     mutating func absorb(
@@ -48,7 +47,7 @@ extension ReplicatedStore {
         if open == nil { open = newDraft(at: now) }
         var count = 0
         while count < mutations.count, case .setString = mutations[count] {
-            // Taken out and not copied, and so on to where it stays: no reference is counted.
+            // Moved rather than copied, all the way into the store, to avoid reference counting.
             var mutation = Mutation.deleteAll
             swap(&mutation, &mutations[count])
             guard case .setString(let key, let value) = mutation else { break }
@@ -77,7 +76,7 @@ extension ReplicatedStore {
         return draft
     }
 
-    /// A correction of what was changed again says what is there now, or nothing.
+    /// Updates or drops the pending corrections of a value that has changed again.
     private mutating func renewCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
@@ -94,7 +93,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Deletes hidden keys whose deletion was another replica's to send, which hasn't.
+    /// Deletes hidden keys whose deletion another replica should have sent, but hasn't.
     package mutating func deleteExpired(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
         var draft = newDraft(at: now)
@@ -106,14 +105,14 @@ extension ReplicatedStore {
         return finish(draft)
     }
 
-    /// Makes itself known to those who only heard of it: what a replica has seen that never wrote is in nobody's
-    /// log, and nobody could wait for it.
+    /// Writes a first change. A replica that has never written is in no log, so others that have only heard of it couldn't wait
+    /// for it.
     package mutating func begin(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
         return announce(at: now)
     }
 
-    /// A change that changes nothing, and that a replica's life counts from.
+    /// Writes a no-op change, which marks the start of a replica's life.
     mutating func announce(at now: Now) -> Delta? {
         var draft = newDraft(at: now)
         perform(Operation(key: ByteString([]), action: .begin), &draft)
@@ -206,7 +205,7 @@ extension ReplicatedStore {
     /// - Returns: Whether there is nothing of the key that the keyspace knows.
     private mutating func prepare(_ key: ByteString, _ draft: inout Draft) -> Bool {
         if isHidden(key) {
-            // Its time has come; a replica that has given it another one knows by this that it was no DEL.
+            // The key has expired. A replica that gave it another expiry learns from this that it was no DEL.
             perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
             return true
         }
@@ -260,7 +259,7 @@ extension ReplicatedStore {
         perform(Operation(key: key, isFresh: isFresh, action: .setString(value, resets)), &draft)
     }
 
-    /// Whether a string takes the place of all that is there.
+    /// Whether the key is new or holds only a plain string.
     @inline(__always)
     private func isPlain(_ index: Int?) -> Bool {
         guard let index else { return true }
@@ -289,7 +288,7 @@ extension ReplicatedStore {
         perform(Operation(key: key, action: .expire(resets(key) { $0.resets($1) })), &draft)
     }
 
-    /// Another replica, which may still be there, is to delete what it has set the time of.
+    /// Whether the expiry's owner is another live replica, which is then responsible for the deletion.
     private func isOthers(_ index: Int) -> Bool {
         let owner = replicas.names[index]
         return owner != replica && !owner.isSucceeded(by: replica) && isLive(index)
@@ -303,7 +302,7 @@ extension ReplicatedStore {
         if let expected { correct(expected) }
     }
 
-    // Contents are read in functions of their own: whoever holds them while they are changed has them copied.
+    // Contents are read in separate functions, since holding them during a change would copy them.
 
     /// The operation, and for sums what the keyspace has now.
     private func addition(
@@ -343,7 +342,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// One's own sum on the value that is shown goes on, or a new one begins.
+    /// Continues this replica's sum on the visible value, or begins a new sum.
     private func increment<Value>(_ cell: Cell<Value>?, _ amount: UInt64) -> Increment {
         let shown = cell?.winner(replicas)?.dot ?? .none
         let base = shown == .none ? nil : replicas.dot(shown)
@@ -355,7 +354,7 @@ extension ReplicatedStore {
         return Increment(start: seen[0] + 1, base: base, amount: amount, before: 0)
     }
 
-    /// Where the sum came out otherwise than the keyspace has it.
+    /// Records a correction if the store's sum differs from the keyspace's.
     private mutating func correct(_ expected: Mutation) {
         guard let key = expected.key, let contents = entries[key]?.contents else { return }
         switch expected {
@@ -431,6 +430,6 @@ extension ReplicatedStore {
 }
 
 extension [Reset] {
-    /// By the first change of the sum: dictionaries gave them in no order.
+    /// Sorted by each sum's first change, since dictionaries have no stable order.
     var sortedByStart: [Reset] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

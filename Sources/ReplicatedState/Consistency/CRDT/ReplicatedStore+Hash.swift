@@ -1,15 +1,15 @@
-// One number for all that a store shows or may come to show: equal wherever the version vectors are.
+// A hash of all that a store shows or may show later. Stores with equal version vectors have equal hashes.
 
 extension ReplicatedStore {
-    /// Over every key, in no order. What only waits to be forgotten doesn't count, since replicas forget at
-    /// different times.
+    /// Covers every key, independent of order. Data that only awaits collection is left out, since replicas collect at different
+    /// times.
     package func stateHash() -> UInt64 {
         var sum: UInt64 = 0
         for entry in entries.entries { sum &+= hash(of: entry.value, entry.key) }
         return sum
     }
 
-    /// - Parameter withHollow: counts what only waits to be forgotten too.
+    /// - Parameter withHollow: includes data that only awaits collection.
     func hash(of entry: Entry, _ key: ByteString, withHollow: Bool = false) -> UInt64 {
         var base = StableHash()
         base.combine(key)
@@ -58,7 +58,7 @@ extension ReplicatedStore {
             combine(total.start, &hash)
             hash.combine(total.last)
             hash.combine(Value.subtract(total.total, total.floorTotal))
-            // A hollow one and one that has come to nothing show different things.
+            // A hollow sum and a sum of zero show different values.
             if total.isHollow { hash.combine(1) }
             sum &+= hash.value
         }

@@ -1,20 +1,20 @@
-// Another replica's delta comes.
+// Joins other replicas' deltas into the store.
 
 import Primitives
 
 package enum JoinError: Error, Equatable, Sendable {
     case malformed(CompactError)
     case clock(ClockError, origin: ReplicaID)
-    /// It skips changes of its origin, or depends on others that haven't come, and there is no room for more
-    /// that wait. Anti-entropy brings it again.
+    /// The delta skips changes of its origin, or depends on others that haven't come, and there is no room for more that wait.
+    /// Anti-entropy brings it again.
     case early(origin: ReplicaID, from: UInt64)
     case tooManyReplicas(ReplicaID)
     /// A delta under the own name that isn't ours: another uses our replica's name.
     case impostor(ReplicaID)
     /// The replica has left, and is to come back under a new epoch.
     case sealed(ReplicaID)
-    /// It was said not to come back, or comes from before others were given up whose changes are forgotten; or nobody
-    /// can tell that from it. No epoch of it is taken.
+    /// The replica was declared permanently gone, or may predate the removal of others whose changes are forgotten. None of its
+    /// epochs is accepted.
     case gone(ReplicaID)
 }
 
@@ -25,10 +25,9 @@ extension ReplicatedStore {
         return try join(delta, bytes, at: now)
     }
 
-    /// Joins a delta, and those that waited for it. One that comes before its time waits. A duplicate is
-    /// nothing.
+    /// Joins a delta, and those that waited for it. A delta with missing dependencies waits; a duplicate is ignored.
     ///
-    /// - Returns: What brings the keyspace to where it belongs now, in order.
+    /// - Returns: The mutations that bring the keyspace up to date, in order.
     package mutating func join(_ delta: Delta, at now: Now) throws(JoinError) -> [Mutation] {
         try join(delta, delta.encoded(), at: now)
     }
@@ -66,7 +65,7 @@ extension ReplicatedStore {
     private mutating func place(of delta: Delta) throws(JoinError) -> Int? {
         if isForgotten(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
-        // Since somebody was forgotten, those that are new are known by their digests before they bring anything.
+        // Once any replica has been forgotten, a new one must be known from a digest before its deltas are accepted.
         if !isRestoring, horizon.raw > 0 { throw .sealed(delta.origin) }
         guard let position = intern(delta.origin) else {
             statistics.refused += 1
@@ -75,7 +74,7 @@ extension ReplicatedStore {
         return position
     }
 
-    /// Its changes haven't come to their end.
+    /// Whether more changes of this replica may still arrive.
     private func isOpen(_ index: Int) -> Bool {
         switch standings[index] {
         case .live, .left: true
@@ -94,13 +93,13 @@ extension ReplicatedStore {
         return nil
     }
 
-    /// Everything that the delta follows upon is here.
+    /// Whether all of the delta's dependencies are here.
     private func isReady(_ delta: Delta, _ origin: Int) -> Bool {
         guard delta.from <= seen[origin] + 1 || mutant == .ignoresDependencies else { return false }
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
             guard let position = replicas.position(of: entry.replica) else {
-                // Its end was seen by whoever wrote this, hence here: it was forgotten.
+                // The delta's writer had seen that replica's end, so this store has too, and has forgotten it.
                 return delta.sealed.contains(entry.replica) || isForgotten(entry.replica)
             }
             if standings[position].isRetired { return true }
@@ -113,7 +112,7 @@ extension ReplicatedStore {
             replicas.position(of: delta.origin).map { isReady(delta, $0) } ?? false
         }) {
             let (delta, bytes) = early.take(index)
-            // Its origin may have been sealed while it waited for what nobody has any more.
+            // The delta's origin may have been sealed while the delta waited for changes that no replica has any more.
             guard let origin = replicas.position(of: delta.origin), isOpen(origin), delta.to > seen[origin],
                 beyondItsEnd(delta) == nil
             else { continue }
@@ -188,7 +187,7 @@ extension Operation {
     }
 }
 
-/// Deltas that came before those that they follow upon. Bounded in bytes.
+/// Deltas that arrived before their dependencies. Bounded in bytes.
 struct EarlyDeltas: Sendable {
     private var deltas: [(delta: Delta, bytes: [UInt8])] = []
     private(set) var byteCount = 0

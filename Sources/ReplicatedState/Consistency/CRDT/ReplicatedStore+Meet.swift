@@ -1,55 +1,53 @@
-// What a replica adds, once another's change has met its own on a key.
+// Amendments: follow-up changes that a replica writes after a remote change has conflicted with its own on a key.
 //
 // Theory of operation
 //
-//   To join changes is the same everywhere and at any time, and so it can't ask what somebody had in mind who didn't
-//   know of the other change. The replica that made the one that came off badly can. It sees that when the other
-//   comes, and says what follows in changes of its own, which every replica understands, those of earlier versions
-//   too. So nothing here has to be the same on two replicas, and who does none of it is only without it.
+//   A join must give the same result everywhere and at any time, so it can't consider the intent of a writer that didn't know of
+//   the other change. The replica whose change lost can. It detects the conflict when the remote change arrives, and resolves it
+//   with ordinary changes, which replicas of earlier versions understand too. So nothing here has to agree between replicas, and
+//   a replica that skips it merely lacks the amendments.
 //
-//   - What was written to a key that had a time to live ends then, though the replica that deleted the key hadn't
-//     seen it (`ends`). Before the deletion the time is said again: who has gone on from the rest sees it, and does
-//     the same.
-//   - A key that was given a longer life here comes back whole when another deletes it since its time had come
-//     (`returns`). After DEL it doesn't.
-//   - SET without a time is permanent. Where it is later than another's time to live that it hadn't seen, it says so
-//     (`persists`); where it is earlier than a SET with one, that one says its time again (`lasts`).
-//   - Of two types the later stays (`outlasts`).
-//   - A stream's last id is the highest that was said (`lastID`), and an entry that lost its id to another gets the
-//     next that is free (`moves`).
-//   - What `mesh state import --anew` has written gives way to what others have (`yields`). It bears the time of 1970,
-//     by which it is known, and which every value of others is later than; what would add up is said again without it.
+//   - Writes to a key with an expiry expire with it, even if the deleting replica hadn't seen them (`ends`). The expiry is
+//     written again before the deletion, so that a replica that has built on the remainder sees it and does the same.
+//   - A key whose expiry was extended here is restored whole when another replica expires it (`returns`), but not after DEL.
+//   - SET without an expiry is permanent. If it is later than a concurrent expiry, its replica clears that (`persists`); if it is
+//     earlier than a SET with an expiry, the latter's replica writes its expiry again (`lasts`).
+//   - If a key has two types, the later one stays (`outlasts`).
+//   - A stream's last id is the highest that was written (`lastID`), and an entry that lost its id to another gets the next free
+//     id (`moves`).
+//   - Values from `mesh state import --anew` give way to other replicas' values (`yields`). They are dated 1970, which identifies
+//     them and makes every other value later; values that would add up are written again without them.
 //
-//   While the log is read the same is found again, and is void where the own changes after it say it already.
+//   Replaying the log finds the same amendments again. They are dropped where later local changes already contain them.
 
 import Primitives
 
-/// What is yet to be said of a key.
+/// A follow-up change that this replica still has to write for a key.
 enum Amendment: Sendable {
     case ends(Expiry)
     case persists
     case lasts(Expiry)
-    /// What the key showed, and its time.
+    /// The key's former contents and expiry.
     case returns([Mutation], Expiry)
     case outlasts(ContentKind)
     case lastID(ByteString)
-    /// Entries of one stream, by the ids that others have now.
+    /// Entries of one stream, with the ids that they lost to remote entries.
     case moves([(id: ByteString, value: ByteString)])
     case yields
 }
 
-/// What a key was like before another's change.
+/// A key's state before a remote change.
 struct Meeting {
     var kind: ContentKind?
     var expiry: Expiry?
-    /// It has a time here of which the other knew nothing.
+    /// Set if the key has an expiry here that the other replica hadn't seen.
     var kept: (shown: [Mutation], expiry: Expiry)?
 }
 
 // MARK: - Before and after a change
 
 extension ReplicatedStore {
-    /// Another's change comes to a key.
+    /// Captures a key's state before a remote change is applied.
     func meet(_ change: Change) -> Meeting {
         guard let index = entries.index(of: change.operation.key) else { return Meeting() }
         var meeting = Meeting(kind: entries[index].value.kind)
@@ -72,10 +70,10 @@ extension ReplicatedStore {
         return meeting
     }
 
-    /// Another's change has come to a key that was like this.
+    /// Notes any amendment after a remote change; `meeting` is the key's state before it.
     mutating func noteAmendment(_ change: Change, _ meeting: Meeting) {
         let key = change.operation.key
-        // Of an earlier life, from the log: that has said it.
+        // A change from this replica's earlier epoch, replayed from the log, already contains the amendment.
         guard !isOwn(change.dot) else {
             amendments[key] = nil
             return
@@ -95,7 +93,7 @@ extension ReplicatedStore {
         default: break
         }
         if change.operation.isFresh, case .ends? = amendments[key] {
-            // What is left belongs to a key that has begun again.
+            // The remaining contents belong to a key that was created again.
             amendments[key] = nil
         }
         if let old = meeting.kind, let kind = entries[key]?.kind, kind != old {
@@ -104,17 +102,17 @@ extension ReplicatedStore {
         }
     }
 
-    /// A key that had a time to live is deleted, but for what the other replica hadn't seen.
+    /// Handles the deletion of an expiring key, which has left the writes that the other replica hadn't seen.
     mutating func noteRest(of key: ByteString, until time: Expiry) {
         if case .persists? = amendments[key] { return }
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
-        // What was written after that time was written to a key that was gone here too.
+        // Writes after that time went to a key that had expired here too.
         if contents.hasAny(until: time, { isOwn($0) }) { amendments[key] = .ends(time) }
     }
 
-    /// A time to live comes to a key that had none, and that was SET here later.
+    /// Handles a remote expiry for a key that had none, and that was SET here later.
     private mutating func noteLaterString(_ change: Change) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, contents.kind == .string,
@@ -124,7 +122,7 @@ extension ReplicatedStore {
         amendments[key] = .persists
     }
 
-    /// A SET without a time has taken away the one that a later SET gave.
+    /// Handles a SET without an expiry that has removed the expiry of a later SET.
     private mutating func noteEarlierString(_ change: Change) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, let string = contents.string?.parts.registers,
@@ -137,7 +135,7 @@ extension ReplicatedStore {
         amendments[key] = .lasts(own.value)
     }
 
-    /// Another's entry, or last id, comes to a stream.
+    /// Handles a remote entry, or last id, of a stream.
     private mutating func noteEntry(_ id: ByteString, of key: ByteString) {
         guard entries[key]?.kind == .stream, case .many(let parts)? = entries[key]?.contents.entries[id],
             parts.registers.count > 1,
@@ -167,7 +165,7 @@ extension ReplicatedStore {
         for id in ids.sorted() { noteEntry(id, of: key) }
     }
 
-    /// Something that adds up comes to what was rewritten.
+    /// Handles a remote increment or insertion on reimported data.
     private mutating func noteReimported(_ change: Change) {
         guard let contents = entries[change.operation.key]?.contents else { return }
         let meets =
@@ -197,7 +195,7 @@ extension ReplicatedStore {
         if meets { amendments[key] = .yields }
     }
 
-    /// A list was rewritten here, and others had it before.
+    /// Whether a list was reimported here although other replicas already had it.
     private func hasTwice(_ list: ListContent) -> Bool {
         let registers = list.elements.flatMap { $0.cell.parts.registers }
         return registers.contains { $0.time.isReimported && isOwn($0.dot) }
@@ -208,8 +206,7 @@ extension ReplicatedStore {
         dot.replica == 0 || replicas.names[dot.replica].hash == replica.hash
     }
 
-    /// An own string was SET, and not changed in part: that is said where it was written, as long as others may lack
-    /// it.
+    /// Whether a local string came from SET rather than a partial edit. Its delta tells, which is kept while others may lack it.
     private func wasWhole(_ dot: LocalDot) -> Bool {
         guard let record = log.records(of: dot.replica, from: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to
@@ -221,7 +218,7 @@ extension ReplicatedStore {
 // MARK: - What is of whom
 
 extension Entry.Contents {
-    /// Something of these replicas shows that was written before this time; of sums that isn't known.
+    /// Whether a visible value of these replicas was written before this time. The times of sums are unknown.
     fileprivate func hasAny(until time: Expiry, _ isOf: (LocalDot) -> Bool) -> Bool {
         string?.hasAny(until: time, isOf) ?? false
             || hash.cells.values.contains { $0.hasAny(until: time, isOf) }
@@ -259,15 +256,14 @@ extension Cell {
 // MARK: - Rewritten
 
 extension HybridTime {
-    /// `mesh state import --anew` has written it.
+    /// Whether this time marks a change by `mesh state import --anew`.
     var isReimported: Bool { milliseconds < Limits.reimportMilliseconds }
 }
 
 extension Cell {
     var hasReimported: Bool { parts.registers.contains { $0.time.isReimported } }
 
-    /// What the cell is without a value that was rewritten, where others' sums add to that which don't know it; nil:
-    /// there is nothing of the kind.
+    /// The cell without its reimported value, if other replicas' sums add to that value without having seen it; otherwise nil.
     func withoutReimported(_ replicas: ReplicaTable) -> Cell? {
         guard case .many(var parts) = self, let reimported = winner(replicas), reimported.time.isReimported,
             parts.sums.contains(where: { !$0.isHollow && $0.base != reimported.dot })

@@ -1,16 +1,16 @@
-// A whole state is merged: what either has, less what the other has seen and has no more.
+// Merges a whole state: keeps the data of both sides, except what the other side has seen and removed.
 
 import Primitives
 
 extension ReplicatedStore {
     /// Merges an import that is complete, in one step with its vector.
     ///
-    /// - Returns: What brings the keyspace to where it belongs now.
+    /// - Returns: The mutations that bring the keyspace up to date.
     package mutating func merge(_ state: StateImport, at now: Now) throws(JoinError) -> [Mutation] {
         try merge(state, nil, at: now)
     }
 
-    /// - Parameter held: of their state what isn't in the import.
+    /// - Parameter held: the part of the peer's state that isn't in the import.
     mutating func merge(
         _ state: StateImport, _ held: HeldState?, at now: Now
     ) throws(JoinError) -> [Mutation] {
@@ -40,7 +40,7 @@ extension ReplicatedStore {
     package mutating func restored() {
         isRestoring = false
         joined = []
-        // Those that are retired, too: others can't know that a disk hasn't lost what was seen of them.
+        // Retired replicas too: others can't know whether this disk has lost changes of theirs.
         advancedReplicas = seen.indices.dropFirst().filter { seen[$0] > 0 }
     }
 
@@ -79,7 +79,7 @@ extension ReplicatedStore {
         return mutations
     }
 
-    /// Keys that didn't come: those that are held, and those that they haven't.
+    /// Merges the keys that aren't in the import: those in the held state, and those that the peer lacks.
     private mutating func mergeOthers(
         _ came: Set<ByteString>, _ held: HeldState?, _ merge: StateMerge, _ mutations: inout [Mutation]
     ) {
@@ -100,7 +100,7 @@ extension ReplicatedStore {
     private mutating func advance(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
-            // What lies between isn't in the log.
+            // The skipped deltas aren't in the log.
             log.drop(of: index, upTo: .max)
             if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }
@@ -137,7 +137,7 @@ extension ReplicatedStore {
     }
 }
 
-/// Two states of one key become one.
+/// Merges two states of one key.
 struct StateMerge {
     let mine: [UInt64]
     let theirs: [UInt64]
@@ -184,7 +184,7 @@ struct StateMerge {
         for sum in right.sums where !left.sums.contains(where: { $0.start == sum.start }) {
             if !covers(mine, sum.start.replica, sum.last) { parts.sums.append(sum) }
         }
-        // One's own hollow sums are of no use: a new one begins anyway.
+        // This replica's hollow sums are of no use: a new one begins anyway.
         parts.sums.removeAll { $0.isHollow && $0.start.replica == 0 }
         let cell = Cell(parts)
         return cell.isEmpty ? nil : cell

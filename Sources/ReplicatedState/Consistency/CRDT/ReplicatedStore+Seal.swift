@@ -1,52 +1,52 @@
-// Replicas that left: what is known of them ends, so that what is kept doesn't grow with them.
+// Seals and forgets replicas that have left, so that metadata doesn't grow with their number.
 //
 // Theory of operation
 //
-//   A replica has left once a later epoch of it is known, or somebody said so (`leave`). Whoever knows it takes
-//   nothing from it any more, only from those who had it before, and says so in its digests, with how much of
-//   it is seen (`closed`). What waits for others then is no part of that, and is dropped (`close`). Once every live replica has said so of the same counter, nobody can come to have
-//   more: the first to have more would have it from one who had it already. Then the lowest live replica
-//   writes a seal, a change like any other.
+//   A replica has left once a later epoch of it is known, or it was declared gone (`leave`). A store that knows this accepts its
+//   changes only through replicas that already had them, and says so in its digests, with the counter that it has seen
+//   (`closed`). Deltas that still wait for dependencies don't count, and are dropped (`close`). Once every live replica has
+//   reported the same counter, none can get more: the first to do so would need another that already had more. Then the lowest
+//   live replica writes a seal, a change like any other.
 //
-//   A replica writes a first change as soon as it meets another (`begin`), so that it is in their logs, and they
-//   wait for it, whether it writes anything else or not.
+//   A replica writes a first change as soon as it meets another (`begin`), so that it is in their logs, and they wait for it,
+//   whether it writes anything else or not.
 //
-//   Whoever has seen the seal has seen all of the sealed replica, since the seal depends on it. Once every live
-//   replica is known to have seen the seal, the sealed one is retired: its counter leaves the vectors, and its name
-//   goes with the last dot of it that is in a cell. Who comes later may not have seen it, such as one that a power
-//   failure has set back; so a delta goes on to say how much of the retired its origin had seen, where that is new.
+//   Seeing the seal implies seeing all changes of the sealed replica, since the seal depends on them. Once every live replica is
+//   known to have seen the seal, the sealed one is retired: its counter leaves the vectors, and its name goes when no cell has a
+//   dot of it. A latecomer, such as a replica set back by a power failure, may not have seen the seal; so a delta still states
+//   how much of a retired replica its origin had seen, if that is new.
 //
-//   A replica that has ended in order has left, too, and may come back (ReplicatedStore+Absence.swift). So its last name
-//   stays, and as long as there is such a one those of others do: it may name them.
+//   A replica that has shut down cleanly has left too, and may return (ReplicatedStore+Absence.swift). So its last name stays,
+//   and meanwhile so do the last names of others, since it may refer to them.
 //
-//   A name that was forgotten so must not come back as if it were new: its old deltas would be joined again.
-//   Of a replica whose later epoch is known, the last forgotten epoch is kept beside it (`forgotten`). Of one
-//   that is gone altogether nothing is kept but the time of the latest such seal (`horizon`): who is unknown
-//   here, and hasn't seen a seal of that time, may only bring what it has written itself since.
+//   A forgotten name must not return as a new one: its old deltas would be joined again. If a later epoch of the replica is
+//   known, the last forgotten epoch is kept with it (`forgotten`). For replicas that are gone altogether, only the time of the
+//   latest such seal is kept (`horizon`): an unknown replica that hasn't seen a seal of that time may only bring changes that it
+//   has written itself since.
 
 import Primitives
 
-/// What is known of a replica's life.
+/// The stage of a replica's life, as far as this store knows it.
 enum ReplicaLifecycle: Hashable, Sendable {
     case live
     case left
-    /// By the change `by`, at `time`; nothing of it comes after `counter`.
+    /// Sealed by the change `by`, at `time`. `at` is the replica's last counter.
     case sealed(by: LocalDot, at: UInt64, time: HybridTime)
     case retired(time: HybridTime)
-    /// The place is nobody's.
+    /// The index is unused.
     case free
 
     var isRetired: Bool { if case .retired = self { true } else { false } }
 }
 
-/// A replica from which nothing is taken any more, but through others.
+/// A replica whose changes are now accepted only through other replicas.
 struct Closing: Hashable, Sendable {
     var replica: ReplicaID
-    /// Somebody said that it won't come back; else a later epoch of it is known.
+    /// The replica was declared permanently gone; if false, a later epoch of it is known.
     var isRemoved: Bool
 }
 
-/// All of a replica's changes end with `counter`, says the change `by`.
+/// The statement, made by the change `by`, that a replica's changes end with `counter`.
 struct Seal: Hashable, Sendable {
     var replica: ReplicaID
     var counter: UInt64
@@ -70,7 +70,7 @@ extension ReplicatedStore {
         return isKnown
     }
 
-    /// Epochs before others of the same replica have left.
+    /// Marks every epoch that has a known successor as left.
     mutating func noteSuccessions() {
         for index in standings.indices.dropFirst() where isLive(index) {
             let name = replicas.names[index]
@@ -78,16 +78,16 @@ extension ReplicatedStore {
         }
     }
 
-    /// From here on a digest says how much of the replica is seen, and the others count on it. What had come of it
-    /// too early would make that more later on, though a power failure may have taken it from everybody else; so it
-    /// is dropped, as is what the replica may have relayed of others that left. Who has it brings it again.
+    /// From now on digests state this replica's counter, and the others rely on it. Its early deltas could raise the counter
+    /// later, though a power failure may have taken them from all others. So they are dropped, as are those that it may have
+    /// relayed for other departed replicas. Any replica that has them sends them again.
     mutating func close(_ index: Int) {
         standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive($0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
 
-    /// What a digest says of them: from these nothing more is taken here, but through others.
+    /// The closed replicas, for a digest: their changes are now accepted only through other replicas.
     var closed: [Closing] {
         var closed: [Closing] = []
         for index in standings.indices where standings[index] == .left {
@@ -107,7 +107,7 @@ extension ReplicatedStore {
         return seals.sorted { $0.replica < $1.replica }
     }
 
-    /// A live replica has closed these, having seen so much of them.
+    /// Records which replicas a live peer has closed, and its counters for them.
     mutating func observe(closed: [Closing], version: VersionVector, of replica: ReplicaID) {
         guard let position = replicas.position(of: replica), position != 0 else { return }
         closings[position] = [:]
@@ -116,20 +116,20 @@ extension ReplicatedStore {
             if closing.isRemoved { leave(closing.replica.hash) }
             closings[position]?[other] = version[closing.replica]
         }
-        // Those of whom nothing has come here, but there.
+        // Include replicas from which the peer has changes and this store has none.
         for entry in version.entries {
             guard let other = replicas.position(of: entry.replica), seen[other] == 0 else { continue }
             closings[position]?[other] = entry.counter
         }
     }
 
-    /// Seals what can be, where it is this replica's turn.
+    /// Seals the replicas that are ready, if that is this replica's task.
     ///
-    /// - Returns: What the other replicas must be told, and the durable log; nil: nothing.
+    /// - Returns: The delta for the other replicas and the durable log; nil if nothing was sealed.
     package mutating func seal(at now: Now) -> Delta? {
         noteSuccessions()
         let live = standings.indices.filter { isLive($0) }
-        // Who knows nobody doesn't know who else has seen what.
+        // A replica that knows no other live one can't tell which changes others have seen.
         guard live.count > 1 else { return nil }
         guard live.allSatisfy({ $0 == 0 || replica < replicas.names[$0] }) else { return nil }
         var dots: [Dot] = []
@@ -143,7 +143,7 @@ extension ReplicatedStore {
         return commit(seals: dots.sorted(), at: now)
     }
 
-    /// The end of a replica was seen before one's own change `counter`.
+    /// Whether the replica's seal was seen before the local change `counter`.
     func isSealed(_ replica: ReplicaID, before counter: UInt64) -> Bool {
         guard let position = replicas.position(of: replica) else { return false }
         switch standings[position] {
@@ -153,7 +153,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// A seal, one's own or another's, whose turn it is.
+    /// Applies a local or remote seal, in causal order.
     mutating func applySeal(_ dot: Dot, _ change: Change) {
         lastSeal = max(lastSeal, change.time)
         guard let position = replicas.position(of: dot.replica), position != 0 else { return }
@@ -164,7 +164,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Who has seen a seal has seen all of the sealed replica, which no delta says that comes later.
+    /// A replica that has seen a seal has seen all changes of the sealed replica, though later deltas don't state that.
     mutating func followSeals(_ replica: Int) {
         var hasMore = true
         while hasMore {
@@ -174,13 +174,13 @@ extension ReplicatedStore {
                     index >= contexts[replica].count || contexts[replica][index] < counter
                 else { continue }
                 raiseContext(of: replica, index, to: counter)
-                // That one may have sealed another.
+                // The sealed replica may have sealed another.
                 hasMore = true
             }
         }
     }
 
-    /// Lets the sealed go whom every live replica has seen to the end.
+    /// Retires the sealed replicas whose end every live replica has seen.
     mutating func retire() {
         for other in standings.indices.dropFirst() where isLive(other) { followSeals(other) }
         for (index, standing) in standings.enumerated() {
@@ -199,15 +199,15 @@ extension ReplicatedStore {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
-    /// All who are live have seen all of it. Those who have left may have ended before, and what they wrote may be
-    /// on its way still: it says itself what they had seen.
+    /// Retires a replica that all live replicas have fully seen. Departed replicas may have ended before that, with deltas still
+    /// in flight; those deltas state their own context.
     private mutating func retire(_ index: Int, _ time: HybridTime) {
         markRetired(index, time)
         for other in contexts.indices where isLive(other) { raiseContext(of: other, index, to: .max) }
     }
 
-    /// That all who were live had seen all of it was said elsewhere. A replica whose disk has lost what it had
-    /// seen is live, too, and hasn't: what it has seen says its first delta.
+    /// Marks a replica as retired without raising contexts, as when another store reports it. A live replica whose disk has lost
+    /// data may not have seen all of it; its first delta states its context.
     mutating func markRetired(_ index: Int, _ time: HybridTime) {
         standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
@@ -215,7 +215,7 @@ extension ReplicatedStore {
         closings[index] = nil
     }
 
-    /// Forgets the names of retired replicas of which no dot is left, whose places then are free.
+    /// Forgets the names of retired replicas of which no dot is left, which frees their indices.
     mutating func sweep() {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
@@ -228,14 +228,14 @@ extension ReplicatedStore {
         retiredInUse = standings.count { $0.isRetired }
     }
 
-    /// Nobody has anything of the replica.
+    /// Whether no live peer has any change of the replica.
     private func isUnheard(_ index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
             !isLive(other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
     }
 
-    /// Of an epoch before it not everybody has seen all: it would count as forgotten with this one.
+    /// Whether an earlier epoch isn't yet fully seen by all. It would count as forgotten along with this one.
     private func hasEarlier(_ index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {
@@ -255,7 +255,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// The place is free from here on.
+    /// Frees the replica's index.
     private mutating func release(_ index: Int) {
         replicas.remove(index)
         seen[index] = 0

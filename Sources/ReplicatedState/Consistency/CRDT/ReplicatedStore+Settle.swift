@@ -1,9 +1,10 @@
-// What every replica knows can be forgotten: see `Unsettled`.
+// Garbage collection of metadata that every replica has seen: see `Unsettled`.
 
 extension ReplicatedStore {
-    /// Another replica says what it has seen.
+    /// Records the version that another replica reports.
     ///
-    /// Its word counts once we have all of its own changes until then: what it removed later has observed it.
+    /// The report counts only once all of that replica's own changes up to it are here: only its later removals have observed
+    /// that version.
     package mutating func observe(_ version: VersionVector, of replica: ReplicaID) {
         guard let position = intern(replica), position != 0, seen[position] >= version[replica] else {
             return
@@ -15,7 +16,7 @@ extension ReplicatedStore {
             raiseContext(of: position, other, to: entry.counter)
         }
         if hasSeenAll(version) {
-            // The seals, too, the last of which is by somebody who isn't retired.
+            // The peer has then seen the seals too, the last of which is by a replica that isn't retired.
             for (other, standing) in standings.enumerated() where standing.isRetired {
                 raiseContext(of: position, other, to: .max)
             }
@@ -23,14 +24,14 @@ extension ReplicatedStore {
         settle()
     }
 
-    /// A version covers what is seen here.
+    /// Whether a version covers every change seen here.
     private func hasSeenAll(_ version: VersionVector) -> Bool {
         seen.indices.allSatisfy {
             seen[$0] == 0 || !standings[$0].hasContext || version[replicas.names[$0]] >= seen[$0]
         }
     }
 
-    /// Forgets what can be, and lets go of logged deltas that every replica has.
+    /// Collects settled metadata, and drops logged deltas that every replica has.
     package mutating func settle() {
         noteSuccessions()
         for index in seen.indices { log.drop(of: index, upTo: stableCounter(of: index)) }
@@ -41,7 +42,7 @@ extension ReplicatedStore {
                     of: index, upTo: stableCounter(of: index, besides: away), leaving: absentLogBytesMaximum)
             }
         }
-        // After the logs, so that who needs a retired replica's changes finds none.
+        // After the logs, so that a peer that needs a retired replica's changes finds none.
         retire()
         if away.isEmpty { unsettled.reopen() }
         for _ in 0..<2 {
@@ -82,7 +83,7 @@ extension ReplicatedStore {
         changeEntry(at: index) { $0.forget() }
     }
 
-    /// While some replicas are away: the sums of those that are there. What else is left of the key stays.
+    /// While some replicas are away, drops only the hollow sums of present ones. The key's other metadata stays.
     private mutating func forget(_ key: ByteString, besides away: Set<Int>) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive($0) && !away.contains($0) })

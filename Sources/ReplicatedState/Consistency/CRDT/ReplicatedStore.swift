@@ -6,74 +6,73 @@
 //   depend on. So one version vector says what a replica has seen, of the whole keyspace; a change that it
 //   covers and that is in no cell has been removed. There are no tombstones.
 //
-//   `commit` makes a delta of what the own workload's commands changed. `join` takes another replica's, at
-//   once or when what it depends on has come, and answers the mutations that bring the keyspace to what its
-//   users shall see now. Two stores whose vectors are equal are equal, and so are their state hashes.
+//   `commit` makes a delta from the changes of local commands. `join` takes another replica's delta, at once or when its
+//   dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores whose vectors are equal
+//   are equal, and so are their state hashes.
 //
-//   For each replica the store also keeps what that replica had seen as it wrote last (its context): that is
-//   what its removals have observed, and the least of all of them is what nobody can be surprised by any
-//   more (stable), so that hollow sums and the expiries of keys that are gone can be forgotten.
+//   For each replica the store also keeps its context: the changes that it had seen when it last wrote, and that its removals
+//   have therefore observed. The minimum of all contexts is causally stable, so hollow sums and the expiries of deleted keys
+//   below it can be forgotten.
 //
 //   Nothing here iterates over a dictionary where the order could show: hash seeds differ by process.
 
 import Primitives
 
 package struct ReplicatedStore: Sendable {
-    /// By their keys. A copy of the store, as for a snapshot, shares all pages but those that change meanwhile.
+    /// The entries by key. A copy of the store, as for a snapshot, shares all pages but those that change meanwhile.
     var entries: HashTable<Entry>
     /// The sum of their footprints.
     var entryBytes = 0
     var replicas = ReplicaTable()
-    /// What is seen, by the replicas' places. One's own is the first.
+    /// The highest counter seen from each replica, by replica index. Index 0 is this replica.
     var seen: [UInt64] = [0]
-    /// For each place what that replica had seen, as far as is known here.
+    /// The counters that each replica is known to have seen, by replica index.
     var contexts: [[UInt64]] = [[]]
     package var clock = HybridLogicalClock()
     package internal(set) var log = DeltaLog()
     var early = EarlyDeltas()
     var unsettled = Unsettled()
-    /// Places of replicas of which more is seen than the own last delta says.
+    /// Indices of the replicas whose counters have advanced since the last local delta.
     var advancedReplicas: [Int] = []
-    /// Keys that are hidden, and when the deletion isn't left to another replica any more; in order of time.
+    /// Hidden keys, each with the time at which this replica stops waiting for another to delete it; in order of time.
     var hidden: [(due: WallTime, key: ByteString)] = []
-    /// What is known of the replicas' lives, by their places.
+    /// Each replica's lifecycle, by replica index.
     var standings: [ReplicaLifecycle] = [.live]
-    /// For each live replica's place what it had seen, as it said last, of those that it takes nothing from
-    /// any more, by their places.
+    /// The counters that each live replica last reported for the replicas that it has closed. Both keys are replica indices.
     var closings: [Int: [Int: UInt64]] = [:]
     var absences = Absences()
-    /// So much of the log stays for replicas that are away.
+    /// The bytes of log that are kept for absent replicas.
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
     /// The latest seal that is seen, and the latest whose replica is unknown now.
     package internal(set) var lastSeal = HybridTime(raw: 0)
     package internal(set) var horizon = HybridTime(raw: 0)
-    /// Of replicas that are known here, the highest epoch that isn't any more.
+    /// The highest forgotten epoch of each known replica.
     var forgotten: [UInt64: UInt32] = [:]
     /// Replicas that won't come back in any epoch; as long as one of their names is known.
     var removed: Set<UInt64> = []
-    /// So many retired replicas more than had dots left are worth looking for their dots.
+    /// A sweep for dots is worthwhile once the retired replicas exceed `retiredInUse` by this number.
     var retiredMaximum = Limits.retiredReplicasKept
     /// Retired replicas that had dots left.
     var retiredInUse = 0
-    /// The time of one's own first change, in any epoch; zero: there is none.
+    /// The time of this replica's first change, in any epoch; zero: there is none.
     package internal(set) var birth = HybridTime(raw: 0)
     package internal(set) var statistics = Statistics()
-    /// What the keyspace has to apply after a commit, since it can't know better: a sum of fractions that
-    /// rounds otherwise here, or one that passed the ends of 64 bits.
+    /// Mutations that correct the keyspace after a commit: for a floating-point sum that rounds differently here, or a sum that
+    /// overflowed 64 bits.
     package var corrections: [Mutation] = []
     /// The last delta of our own, encoded.
     package internal(set) var committed: [UInt8] = []
-    /// What the next commit begins with, up to a megabyte; see `absorb`.
+    /// The beginning of the next commit, up to a megabyte; see `absorb`.
     var open: Draft?
-    /// Memory for the next draft's strings, so that it isn't asked for every time.
+    /// A reusable buffer for the next draft's strings.
     var room = CompactWriter()
     /// Deltas of others that were joined, encoded, in order, until they are taken for the durable log.
     package var joined: [[UInt8]] = []
-    /// What is yet to be said of keys since others' changes met one's own; see `amend`.
+    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `amend`.
     var amendments: [ByteString: Amendment] = [:]
-    /// Lists may have elements that were rewritten; see `HybridTime.isFresh`.
+    /// Lists may have reimported elements; see `HybridTime.isReimported`.
     var hasReimportedLists = false
-    /// Until `restored`, one's own deltas are joined too, from the durable log.
+    /// Until `restored`, this replica's own deltas are joined too, from the durable log.
     var isRestoring = false
     /// Defects on purpose, for the tests that must notice them.
     package var mutant = Mutant.none
@@ -94,7 +93,7 @@ package struct ReplicatedStore: Sendable {
         case retiresEarly
         /// Changes of a replica that was forgotten are new ones.
         case recallsForgotten
-        /// What follows where changes meet isn't said; see `amend`.
+        /// Conflicts cause no follow-up changes; see `amend`.
         case neverAmends
     }
 
@@ -109,7 +108,7 @@ package struct ReplicatedStore: Sendable {
 
     /// - Parameters:
     ///   - replica: must never have been used since an unclean end; see `ReplicaID.epoch`.
-    ///   - hash: under a key that nobody knows who chooses keys.
+    ///   - hash: keyed with a secret that clients don't know.
     init(replica: ReplicaID, hash: SeededHash) {
         entries = HashTable(hash: hash)
         _ = replicas.intern(replica)
@@ -117,7 +116,7 @@ package struct ReplicatedStore: Sendable {
 
     package var replica: ReplicaID { replicas.names[0] }
 
-    /// What is seen.
+    /// The changes that this store has seen.
     package var version: VersionVector {
         var vector = VersionVector()
         for (index, counter) in seen.enumerated() where counter > 0 && !standings[index].isRetired {
@@ -128,7 +127,7 @@ package struct ReplicatedStore: Sendable {
 
     package var keyCount: Int { entries.count }
 
-    /// The place of a replica, whether it was known or not. Nil: there is no room for one more.
+    /// The index of a replica, whether it was known or not. Nil: there is no room for one more.
     mutating func intern(_ replica: ReplicaID) -> Int? {
         if let position = replicas.position(of: replica) { return position }
         guard let position = replicas.intern(replica) else { return nil }
@@ -185,7 +184,7 @@ extension ReplicatedStore {
         return true
     }
 
-    /// Remembers a key that has something to forget once everybody knows.
+    /// Remembers a key with metadata to collect once every replica has seen it.
     private mutating func note(_ entry: Entry, _ key: ByteString) {
         guard !entry.isPlain, entry.contents.isUnsettled else { return }
         unsettled.insert(key)
@@ -213,11 +212,11 @@ extension ReplicatedStore {
     }
 }
 
-/// Keys that hold something which nobody is shown, in two generations: those of the first go once every
-/// replica has seen what we had seen when the generation was closed.
+/// Keys with invisible data, in two generations. The first is collected once every replica has seen the changes that this one had
+/// seen when the generation was closed.
 struct Unsettled: Sendable {
     private(set) var open: Set<ByteString> = []
-    /// Those that wait for replicas that are away.
+    /// Keys that wait for replicas that are away.
     private(set) var kept: Set<ByteString> = []
     private(set) var closed: [ByteString] = []
     private(set) var bound: [UInt64] = []
@@ -226,7 +225,7 @@ struct Unsettled: Sendable {
 
     mutating func keep(_ key: ByteString) { kept.insert(key) }
 
-    /// All are there that were away.
+    /// Resumes collection once all absent replicas are back.
     mutating func reopen() {
         guard !kept.isEmpty else { return }
         open.formUnion(kept)
@@ -242,7 +241,7 @@ struct Unsettled: Sendable {
         bound = seen
     }
 
-    /// The place is another replica's from here on.
+    /// Clears a replica index that is about to be reused.
     mutating func forget(_ index: Int) { if index < bound.count { bound[index] = 0 } }
 
     mutating func takeClosed() -> [ByteString] {

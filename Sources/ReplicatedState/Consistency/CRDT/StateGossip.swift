@@ -6,10 +6,9 @@
 //   number of bytes unacknowledged; a peer that is slow is simply further behind in the log. Another's deltas are relayed only to a peer that lacks them for longer, or whose
 //   origin we can't see.
 //
-//   Once a second, and when they meet, two peers exchange what they have seen (a digest). Where a replica has many
-//   peers, it tells some of them each second, in turn, since a digest names every replica. What was lost on
-//   the way shows as a peer that hasn't come on since the digest before, and is sent again from there. What
-//   the log has lost comes with a peer's whole state.
+//   Once a second, and when they meet, two peers exchange what they have seen (a digest). Where a replica has many peers, it
+//   tells some of them each second, in turn, since a digest names every replica. A peer without progress since its previous
+//   digest has lost deltas, which are sent again from there. Changes that the log no longer holds come by state transfer.
 //
 //   The layer beneath may lose, double and reorder messages. Effects are to be done in order.
 
@@ -36,7 +35,7 @@ package struct StateGossip: Sendable {
         /// A peer knows more of our changes: see `acknowledgements`.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
-        /// A peer doesn't take what this replica says; permanently: nor what it says after another start.
+        /// A peer refuses this replica's messages; if permanent, even after a restart.
         case refusedBy(InstanceID, isPermanent: Bool)
     }
 
@@ -58,7 +57,7 @@ package struct StateGossip: Sendable {
     /// Digests that were made.
     var digests: UInt64 = 0
 
-    /// Whose replicas these are.
+    /// The group that these replicas belong to.
     let group: StateGroup?
     /// Deltas of so many elements aren't joined at once, but left in `deferred` for the owner to `join`.
     var largeElements = Int.max
@@ -128,7 +127,7 @@ extension StateGossip {
         }
     }
 
-    /// Who is told a digest now.
+    /// The indices of the peers that are sent a digest in this round.
     private mutating func takeTurns() -> Set<Int> {
         guard peers.count > Limits.gossipDigestsMaximum else { return Set(peers.indices) }
         let next = peers.firstIndex { peer in
@@ -178,12 +177,12 @@ extension StateGossip {
             return receiveDigest(digest, index, &store, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
-            // Not of an earlier name, which is on its way still.
+            // Ignore a late refusal of an earlier name.
             guard name == store.replica else { return }
             peers[index].refuses = true
             return effects.append(.refusedBy(id, isPermanent: isPermanent))
         }
-        // Of one who has left, or hasn't said who it is, nothing is taken: see `Standing`.
+        // Accept nothing from a peer that has left or hasn't identified itself: see `ReplicaLifecycle`.
         guard store.isAdmitted(peers[index].replica) else { return }
         peers[index].refuses = false
         switch message {
@@ -206,7 +205,7 @@ extension StateGossip {
         _ digest: GossipMessage.Digest, _ index: Int, _ store: inout ReplicatedStore,
         _ effects: inout [Effect]
     ) {
-        // An older one, that was overtaken, may name replicas that are forgotten since.
+        // An older digest that arrives late may name replicas that have been forgotten since.
         guard digest.number > peers[index].digestNumber else { return }
         peers[index].digestNumber = digest.number
         let replica = digest.replica
@@ -294,7 +293,7 @@ extension StateGossip {
             peers[index].note(delta.origin, delta.to)
             do throws(JoinError) { mutations += try store.join(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
-                // What follows it waits for it, and all of it comes again.
+                // The following deltas depend on this one, and all are sent again.
                 break
             }
             origins[delta.origin] = store.hasAll(of: delta.origin) ? delta.to : 1

@@ -1,4 +1,4 @@
-// Who has seen what, and who has left, as the head of a state's stream.
+// Encodes the head of a state's stream: the changes that each replica has seen, and the replicas that have left.
 
 import Primitives
 
@@ -22,7 +22,7 @@ extension ReplicatedStore {
         }
         for (index, standing) in standings.enumerated() where standing.hasContext {
             for (other, counter) in seen.enumerated() where standings[other] != .free {
-                // How far behind us each is: mostly not at all.
+                // Each context is encoded as its lag behind this store, which is usually zero.
                 let context = index == 0 ? seen : contexts[index]
                 out.unsigned(counter - min(counter, other < context.count ? context[other] : 0))
             }

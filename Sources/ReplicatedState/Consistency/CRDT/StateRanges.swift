@@ -2,12 +2,11 @@
 //
 // Theory of operation
 //
-//   Keys lie in the order of a hash of theirs, so that ranges of equal width hold about equally many. The hash
-//   of a range is the sum of its keys' hashes, and so known from the sums up to its ends. The one that lacks
-//   something asks with the hashes that it has itself, from the whole down; a range that differs is split in 16,
-//   or taken, where little is in it. What wasn't taken is equal, so the asking one has it already: in the copy of
-//   its own state from which it made the hashes. So it holds the other's whole state in the end, and merges that
-//   as if all of it had come over the wire; what it sees in the meantime is merged like anything else.
+//   Keys are ordered by their hash, so that ranges of equal width hold about equally many. The hash of a range is the sum of its
+//   keys' hashes, and so follows from prefix sums. The lagging replica sends its own hashes, starting with the whole range; a
+//   range that differs is split in 16, or taken for transfer if it is small. All other ranges are equal, so the lagging replica
+//   has them already, in the copy of its state from which it made the hashes. In the end it holds the peer's whole state, and
+//   merges that as if all of it had been sent; changes that it sees in the meantime are merged like any others.
 //
 //   (Range-based set reconciliation: Meyer, 2022, arXiv 2212.13567.)
 
@@ -44,7 +43,7 @@ struct KeyRange: Hashable, Comparable, Sendable {
 
 /// A copy of a store, and the hashes of its ranges.
 struct StateRanges: Sendable {
-    /// So many keys are sent rather than compared further.
+    /// A range of at most this many keys is sent rather than compared further.
     static let takenMaximum = 8
 
     let store: ReplicatedStore
@@ -72,7 +71,7 @@ struct StateRanges: Sendable {
         return start..<(range.last == .max ? keys.count : position(of: range.last &+ 1))
     }
 
-    /// Of the first key whose hash isn't lower.
+    /// The index of the first key whose hash isn't lower.
     private func position(of hash: UInt64) -> Int {
         var low = 0
         var high = keys.count
@@ -112,9 +111,9 @@ enum RangeAnswer: UInt8, Hashable, Sendable {
     case split, taken
 }
 
-/// The side that lacks something, until it knows what.
+/// The lagging replica's state while it finds out which ranges differ.
 struct RangeComparison: Sendable {
-    /// Of one message.
+    /// Questions per message.
     static let questionsMaximum = 3_000
 
     let own: StateRanges
@@ -149,7 +148,7 @@ struct RangeComparison: Sendable {
             case .equal: break
             case .taken: taken.append(question.range)
             case .split:
-                // Finer than that there is nothing.
+                // A range at the maximum depth can't be split.
                 guard question.range.depth < KeyRange.depthMaximum else { return false }
                 waiting += question.range.parts
             }
@@ -158,7 +157,7 @@ struct RangeComparison: Sendable {
         return true
     }
 
-    /// What of the other's state isn't sent, since it is equal to one's own.
+    /// The part of the peer's state that isn't sent, since it equals the local state.
     func held() -> HeldState { HeldState(own: own.store, taken: taken.sorted()) }
 }
 

@@ -23,7 +23,7 @@ package struct StateExport: Sendable {
 
     package init(_ store: ReplicatedStore) { self.init(store, keys: store.entries.keys) }
 
-    /// Of these keys only.
+    /// Exports only these keys.
     init(_ store: ReplicatedStore, keys: [ByteString]) {
         self.store = store
         self.keys = keys.sorted()
@@ -61,13 +61,13 @@ package struct StateExport: Sendable {
 }
 
 package struct StateImport: Sendable {
-    /// Who has seen what, in the stream's own table of replicas.
+    /// The changes that each replica has seen, indexed by the stream's own table of replicas.
     struct Head: Sendable {
-        /// `nobody` where a place is free.
+        /// `nobody` where an index is free.
         var replicas: [ReplicaID]
         var seen: [UInt64]
         var standings: [ReplicaLifecycle]
-        /// Of those that aren't retired.
+        /// The contexts of the replicas that aren't retired.
         var contexts: [[UInt64]]
         var time: HybridTime
         var birth: HybridTime

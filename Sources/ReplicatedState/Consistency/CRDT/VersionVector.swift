@@ -1,9 +1,9 @@
-// Who wrote, and how much of it somebody has seen.
+// Replica IDs, dots and version vectors, which identify changes and track which were seen.
 
 import Primitives
 
-/// One replica between two unclean starts: a hash of the identity and data directory that it belongs to, and an
-/// epoch, which is raised whenever the highest counter that was given out may be forgotten.
+/// Identifies a replica between two unclean starts: a hash of the identity and data directory that it belongs to, and an epoch,
+/// which is raised whenever the highest counter that was given out may be forgotten.
 package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let hash: UInt64
     package let epoch: UInt32
@@ -38,7 +38,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         out.unsigned(UInt64(epoch))
     }
 
-    /// With one bit more.
+    /// Encodes the ID with an additional flag bit.
     func encode(into out: inout CompactWriter, isMarked: Bool) {
         out.fixed(hash)
         out.unsigned(UInt64(epoch) << 1 | (isMarked ? 1 : 0))
@@ -59,7 +59,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
     }
 }
 
-/// One change: the `counter`th of a replica, from 1.
+/// Identifies a change by its replica and that replica's counter, which starts at 1.
 package struct Dot: Hashable, Comparable, Sendable {
     package let replica: ReplicaID
     package let counter: UInt64
@@ -149,8 +149,7 @@ package struct VersionVector: Hashable, Sendable {
     }
 }
 
-/// A dot inside one store: the replica's place in the store's table in the top 16 bits, the counter below.
-/// Zero is no dot.
+/// A dot inside one store: the replica's index in the store's table in the top 16 bits, the counter below. Zero is no dot.
 struct LocalDot: Hashable, Comparable, Sendable {
     static let counterMaximum: UInt64 = 1 << 48 - 1
     static let none = LocalDot(raw: 0)

@@ -52,7 +52,7 @@ struct RaftReads: Sendable {
 extension RaftCore {
     // MARK: Requests of the own clients
 
-    /// Has the leader run it. `answered` comes once, with the number that this returns, whatever fails meanwhile.
+    /// Asks the leader to run a request. `answered` comes once, with the number that this returns, whatever fails meanwhile.
     package mutating func submit(_ payload: [UInt8]) -> UInt64 {
         requests.last += 1
         requests.list.append(.init(number: requests.last, payload: payload))

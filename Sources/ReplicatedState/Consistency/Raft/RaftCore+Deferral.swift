@@ -2,11 +2,11 @@
 //
 // Theory of operation
 //
-//   An entry is committed by a majority. What the other replicas do with it meanwhile costs processor, network and a disk's
-//   sync, of which the clients that wait have nothing; where replicas share a machine it holds up the majority itself. So
-//   only as many are sent an entry at once as it takes, and those whose own clients wait for it. The others get what has
-//   gathered after a moment (`RaftConfiguration.deferral`); so does everybody where the first ones don't answer by then,
-//   and who answers first is the first the next time.
+//   A majority commits an entry. Replicating it to the others at the same time costs processor, network and a disk sync without
+//   helping the waiting clients; if replicas share a machine, it even delays the majority. So an entry is sent at once only to as
+//   many followers as the quorum needs, and to those whose own clients wait for it. The others get a batch a moment later
+//   (`RaftConfiguration.deferral`), also if the first ones haven't answered by then. The followers that answer first are
+//   preferred next time.
 
 import Primitives
 
@@ -50,6 +50,6 @@ extension RaftPeer {
         if case .streaming = mode { true } else { false }
     }
 
-    /// Its clients wait for an entry that it hasn't been sent.
+    /// The follower's clients wait for an entry that it hasn't been sent.
     fileprivate var isAwaiting: Bool { max(requested, awaited) >= nextIndex }
 }

@@ -7,7 +7,7 @@ extension RaftCore {
         return commitIndex >= leaderState.first && log.membersIndex <= commitIndex && !log.members.isJoint
     }
 
-    /// Changes who belongs to the group, in two steps. Beside a witness learners alone change.
+    /// Changes the membership, in two steps. With a witness, only learners can change.
     ///
     /// - Returns: false where it can't begin now.
     package mutating func change(
@@ -57,7 +57,7 @@ extension RaftCore {
         }
     }
 
-    /// Learners that have caught up become voters; of two replicas with a witness, one that is silent is out.
+    /// Learners that have caught up become voters; in a pair with a witness, a silent replica loses its vote.
     mutating func reviewMembership(at now: MonotonicTime) {
         guard let leaderState else { return }
         var members = log.members
@@ -84,7 +84,7 @@ extension RaftCore {
         if let witness, witness.heardAt + configuration.replacement <= now, change(witness: nil, at: now) {
             return
         }
-        // Those that left are told of it, if they can be.
+        // Removed members are told of their removal, if they are reachable.
         let all = members.all
         let index = log.membersIndex
         self.leaderState?.peers.removeAll {
@@ -101,7 +101,7 @@ extension RaftCore {
         let most = members.witness == nil ? configuration.votersMaximum : 2
         let room = max(0, most - members.voters.count)
         guard let first = ready.first, room > 0 || !silent.isEmpty else { return }
-        // One at a time goes; those that come needn't wait for each other.
+        // Voters leave one at a time; several may join at once.
         let coming = room > 0 ? Array(ready.prefix(room)) : [first]
         if room == 0 { members.voters.removeAll { $0 == silent[0] } }
         if members.witness == nil, mutant != .changesAtOnce { members.outgoing = log.members.voters }

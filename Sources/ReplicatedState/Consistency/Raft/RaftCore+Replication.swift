@@ -12,7 +12,7 @@ extension RaftCore {
         var entries = append.entries[...]
         if index < log.base.index, mutant == .truncatesCompacted { truncate(from: log.base.index + 1) }
         if index < log.base.index {
-            // What a snapshot includes is committed, and so equal.
+            // Entries that a snapshot includes are committed, and so match.
             let known = log.base.index - index
             guard UInt64(entries.count) > known else {
                 return acknowledge(index + UInt64(entries.count), append.round, to: from)
@@ -178,7 +178,7 @@ extension RaftCore {
                 sendCommitIndex(peerIndex)
             }
         }
-        // Others have time: the next entries say it too.
+        // The other followers can wait: the next entries carry the commit index too.
         let isNoticeDue =
             leaderState?.peers.contains { $0.sentCommitIndex < min(commitIndex, $0.matchIndex) } ?? false
         let commitNoticeAt = leaderState?.commitNoticeAt ?? now + Limits.raftCommitNoticeDelay
@@ -208,7 +208,7 @@ extension RaftCore {
         var peer = leaderState.peers[peerIndex]
         var previous = RaftPosition()
         if peer.id == log.members.witness {
-            // Its position must be that of somebody who has the entries, also after a crash.
+            // The witness's position must be one up to which a replica has the entries, even after a crash.
             if log.members.isWitnessCounted, let term = log.term(at: durableIndex) {
                 previous = RaftPosition(index: durableIndex, term: term)
             }

@@ -61,7 +61,7 @@ extension RaftCore {
         } else {
             leaderState?.peers[peerIndex].mode = .sendingSnapshot(offset: offset)
         }
-        // The last chunk is said again with the next heartbeat, until the snapshot is on the disk.
+        // The last chunk is sent again with the next heartbeat, until the snapshot is on the disk.
         leaderState?.peers[peerIndex].isAwaitingReply = offset == before || offset == snapshot.bytes
     }
 

@@ -1,16 +1,15 @@
-// One replica's part in a replicated log (Ongaro and Ousterhout 2014, "In Search of an Understandable Consensus
-// Algorithm"; Ongaro's thesis of the same year).
+// A replica's part in a replicated log (Ongaro and Ousterhout 2014, "In Search of an Understandable Consensus Algorithm";
+// Ongaro's thesis of the same year).
 //
 // Theory of operation
 //
 //   A state machine without I/O: messages, outcomes of the disk, requests and the time come in, effects go out. The
 //   owner hands in all that one turn brings, calls `flush`, and carries out what `takeEffects` gives, in order.
 //
-//   **The disk** answers late. Each record that is to be kept has a number, the log's own sequence. What may be
-//   said only once a record is durable (a vote, that entries are here, a candidacy) is `held` after its number.
-//   So what leaves this replica is what it would say if its disk took no time, only later; and all records of a
-//   turn, and of the time that a sync takes, share one sync. A leader sends entries before its own disk has them,
-//   and counts itself when it has.
+//   **The disk** answers late. Each record that is to be kept has a number, the log's own sequence. A message that needs a
+//   durable record (a vote, an acknowledgement, a candidacy) is `held` under that number. So this replica sends the messages that
+//   it would send if its disk took no time, only later; and all records of a turn, and of the time that a sync takes, share one
+//   sync. A leader sends entries before its own disk has them, and counts itself when it has.
 //
 //   **Elections.** A follower without a leader first asks whether others would vote (a pre-vote, which changes no term), so a
 //   replica that was cut off disturbs nobody when it is back. A follower with a leader votes for nobody else, and a leader
@@ -191,7 +190,7 @@ package struct RaftCore: Sendable {
 
     // MARK: Messages
 
-    /// - Parameter record: has to be durable before it leaves.
+    /// - Parameter record: has to be durable before the message is sent.
     mutating func send(_ body: RaftMessage.Body, to: RaftNodeID, after record: UInt64 = 0) {
         let message = RaftMessage(term: hardState.currentTerm, body)
         if record <= durable || mutant == .speaksBeforeDisk {

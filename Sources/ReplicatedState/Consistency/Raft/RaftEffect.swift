@@ -59,11 +59,11 @@ package enum RaftMutant: CaseIterable, Sendable {
     case readsAlone
     /// The new half of a joint consensus decides alone.
     case ignoresOutgoing
-    /// One change of members skips the joint consensus.
+    /// A membership change skips the joint consensus.
     case changesAtOnce
-    /// Members as they were before a snapshot came.
+    /// The membership from before a snapshot stays in force.
     case keepsOldMembers
-    /// What a replica had after a snapshot, and otherwise than the leader, stays.
+    /// A replica keeps entries after a snapshot that conflict with the leader's.
     case keepsConflict
     /// A message that begins before the snapshot counts as one that differs.
     case truncatesCompacted
@@ -83,7 +83,7 @@ package enum RaftMutant: CaseIterable, Sendable {
     case skipsPreVote
     /// A lost message isn't repeated.
     case neverRepeats
-    /// Of two records for one index that with the later term counts, wherever it stands in the file.
+    /// The record with the later term wins for an index, regardless of the order in the file.
     case recoversByTerm
     /// A snapshot holds what is committed, and stands for all records so far.
     case savesCommitted

@@ -53,7 +53,7 @@ struct RaftPeer: Sendable {
         idleHeartbeats = 0
     }
 
-    /// A heartbeat has passed. What is on its way is sent again once it must be lost, the larger the later.
+    /// A heartbeat interval has passed. Messages in flight are sent again once they must be lost; larger ones get more time.
     mutating func heartbeatElapsed() {
         isAwaitingReply = isAwaitingReply && probeBytes > Limits.raftBytesPerHeartbeat
         probeBytes -= min(probeBytes, Limits.raftBytesPerHeartbeat)

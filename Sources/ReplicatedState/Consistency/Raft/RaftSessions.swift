@@ -19,10 +19,10 @@ struct RaftSessions: Hashable {
     }
 
     enum Status: Equatable {
-        /// Not known: it runs.
+        /// A new request, which runs.
         case next
         case answered([UInt8])
-        /// Of an earlier incarnation, settled, or too early.
+        /// The request is from an earlier incarnation, already settled, or too early.
         case dropped
     }
 
@@ -44,7 +44,7 @@ struct RaftSessions: Hashable {
         return requestID.number == max(row.last, requestID.settled) + 1 ? .next : .dropped
     }
 
-    /// Those that left don't come back under their number.
+    /// Drops the sessions of replicas that have left, since they don't return under the same ID.
     mutating func keep(_ nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
 
     /// False: it has run before.

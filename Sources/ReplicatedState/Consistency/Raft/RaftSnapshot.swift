@@ -68,9 +68,9 @@ package struct RaftSnapshot: Hashable, Sendable {
     }
 }
 
-/// One record on a replica's disk.
+/// A record on a replica's disk.
 package enum RaftRecord: Hashable, Sendable {
-    /// Replaces what was at `index`, and of all after it.
+    /// Replaces the entry at `index`, and drops all later ones.
     case entry(index: UInt64, RaftEntry)
     case hardState(HardState)
     /// The log begins again after this position: a group forms, or a witness moves on.

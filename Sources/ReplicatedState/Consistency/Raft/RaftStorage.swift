@@ -2,10 +2,9 @@
 //
 // Theory of operation
 //
-//   Records are what the core gives, in its order, so that a record's sequence is its number there. The log is read by
-//   one rule: an entry replaces what was at its index and of all after it. **The later record in the
-//   file counts, never the later term**: a leader may rightly put an entry of an old term where another stood, and a
-//   majority may have acknowledged it.
+//   Records are what the core gives, in its order, so that a record's sequence is its number there. The log is read by one rule:
+//   an entry replaces the one at its index and drops all later ones. **The later record in the file counts, never the later
+//   term**: a leader may rightly put an entry of an old term where another stood, and a majority may have acknowledged it.
 //
 //   A snapshot stands for all records so far. So besides the state at the commit index it holds the hard state, and the
 //   entries that aren't committed yet. It is made of a copy, in one go, and what records after it say happens once more.
@@ -19,7 +18,7 @@ package struct RaftStorage: Sendable {
         /// The number is the last record's.
         case opened(PersistentState, records: UInt64)
         case refused(StateLogRefusal)
-        /// The log can be read, and makes no sense.
+        /// The log is readable, but has a gap between its entries.
         case gapped
         case persisted(through: UInt64)
         /// `save`, when all effects of this turn are carried out.
@@ -61,7 +60,7 @@ package struct RaftStorage: Sendable {
         with(&effects) { log, out in log.open(effects: &out) }
     }
 
-    /// What the core has in memory goes to the disk however long that takes: it is refused where requests come in.
+    /// Never refuses a record, however slow the disk is: the core already has it. Limits apply where requests come in.
     package mutating func append(_ record: RaftRecord, _ effects: inout [Effect]) {
         if case .hardState(let hardState) = record { self.hardState = hardState }
         do {
@@ -159,7 +158,7 @@ package struct RaftStorage: Sendable {
                 effects.append(.installed)
             }
             purpose = nil
-        // A snapshot that came is tried again.
+        // A snapshot from the leader is tried again.
         case .snapshotFailed:
             purpose = nil
             stream = []

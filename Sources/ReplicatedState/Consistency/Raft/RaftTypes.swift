@@ -47,7 +47,7 @@ package struct RaftEntry: Hashable, Sendable {
         /// A leader's first entry, since only entries of its own term tell it what is committed.
         case noOp
         case members(RaftMembership)
-        /// What a request changed, opaque, and what it is answered once that is committed.
+        /// A request's opaque changes, and the answer that is sent once they are committed.
         case changes(RaftRequestID, [UInt8], answer: [UInt8])
     }
 

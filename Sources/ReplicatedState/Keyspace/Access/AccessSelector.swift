@@ -1,4 +1,4 @@
-// One set of a user's permissions: commands, with the keys and channels that they may name.
+// A set of a user's permissions: commands, with the keys and channels that they may name.
 
 import Primitives
 
@@ -15,10 +15,10 @@ struct AccessSelector {
 
     private(set) var keys: [KeyPattern] = []
     private(set) var channels: [ByteString] = []
-    /// In their order, beginning with `+@all` or `-@all`. They are what is stored, so that a category also covers the
+    /// The rules in order, beginning with `+@all` or `-@all`. They are stored as rules, so that a category also covers the
     /// commands that a later release adds to it.
     private(set) var commandRules: [String] = ["-@all"]
-    /// What the rules come to, by the commands' numbers.
+    /// The result of the rules, by command number.
     private var allowed = [Bool](repeating: false, count: CommandTable.standard.numbered.count)
     /// Commands that are allowed with certain first arguments only: `select|0`.
     private var firstArguments: [Int: [ByteString]] = [:]
@@ -45,7 +45,7 @@ struct AccessSelector {
     private var hasAllKeys: Bool { keys.contains { $0.pattern == "*" && $0.reads && $0.writes } }
     private var hasAllChannels: Bool { channels == ["*"] }
 
-    /// The rules that make it again.
+    /// The rules that recreate this selector.
     var rules: [ByteString] {
         keys.map(\.rule) + (hasAllChannels ? [] : ["resetchannels"]) + channelRules
             + commandRules.map { ByteString($0) }
@@ -91,7 +91,7 @@ struct AccessSelector {
 
     private mutating func addCommands(_ rule: String) throws(AccessRuleError) {
         let name = String(rule.dropFirst())
-        // This one overrules those.
+        // The new rule overrides earlier rules for the same name and its subcommands.
         let kept = commandRules.filter { $0.dropFirst() != name && !$0.dropFirst().hasPrefix(name + "|") }
         if name != "@all", kept.count < commandRules.count {
             commandRules = kept
@@ -210,7 +210,7 @@ struct AccessDenial {
     let reason: Reason
     /// The name of the command, key or channel.
     let object: ByteString
-    /// Of that word in the call.
+    /// The index of that word in the call.
     var position = 0
     var sortOption: String?
 }
@@ -237,7 +237,7 @@ enum AccessRuleError: Error {
 }
 
 extension ByteString {
-    /// It has neither white space nor a zero byte, so that it is one word of a rule.
+    /// The string has neither white space nor a zero byte, so that it is one word of a rule.
     var isAccessName: Bool { !bytes.contains { $0 == 0 || $0 == 32 || 9...13 ~= $0 } }
 }
 

@@ -5,7 +5,7 @@ import Primitives
 struct AccessUser {
     private(set) var isOn = false
     private(set) var needsNoPassword = false
-    /// `sanitize-payload` or `skip-sanitize-payload`, which is only told again: every payload is checked.
+    /// `sanitize-payload` or `skip-sanitize-payload`, which is only reported back: every payload is checked.
     private var sanitizing: ByteString?
     /// SHA-256, in hexadecimal.
     private(set) var passwords: [ByteString] = []
@@ -23,7 +23,7 @@ struct AccessUser {
         [isOn ? "on" : "off"] + (needsNoPassword ? ["nopass"] : []) + (sanitizing.map { [$0] } ?? [])
     }
 
-    /// The rules that make it again.
+    /// The rules that recreate this user.
     var rules: [ByteString] {
         flags + passwords.map { ByteString([UInt8(ascii: "#")] + $0.bytes) } + selectors[0].rules
             + selectors.dropFirst().map { ByteString([UInt8(ascii: "(")] + $0.rules.spaced.bytes + [41]) }
@@ -111,7 +111,7 @@ struct AccessUser {
         (needsNoPassword, passwords) = (false, [AccessUser.digest(password.bytes)])
     }
 
-    /// Takes as long whatever the first difference is.
+    /// Compares in constant time.
     func accepts(_ password: ByteString) -> Bool {
         let digest = AccessUser.digest(password.bytes).bytes
         let isKnown = passwords.contains { zip($0.bytes, digest).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0 }

@@ -1,4 +1,4 @@
-// Users at work: signing in, what they may call, and what becomes of their connections when they change.
+// Access control: authentication, permission checks, and the effect of changed users on their connections.
 //
 // Theory of operation
 //
@@ -43,7 +43,7 @@ extension StateServer {
     }
 
     mutating func authenticate(_ name: ByteString, _ password: ByteString) throws(RedisError) {
-        // It takes as long for a name that isn't known.
+        // The check takes just as long for an unknown name.
         guard (user(name) ?? AccessUser()).accepts(password) else {
             log(AccessDenial(reason: .auth, object: "AUTH"), of: name)
             throw RedisError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
@@ -69,7 +69,7 @@ extension StateServer {
         return current.user == AccessUser.defaultName ? nil : AccessUser().denial(of: command, words)
     }
 
-    /// Refuses the call in the keyspace's arguments, in the words of the place where it was made.
+    /// Checks the call in the keyspace's arguments against the user. The error's wording depends on where the call was made.
     mutating func admitToUser(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
         guard let denial = denial(of: command, keyspace.arguments) else { return }
         log(denial, of: current.user, isInExec: isInExec)
@@ -94,7 +94,7 @@ extension StateServer {
                 + "this user has no permissions to " + deed)
     }
 
-    /// Notes it for ACL LOG, where the like of it within a minute are one entry.
+    /// Records a denial for ACL LOG, which merges similar denials within a minute.
     private mutating func log(_ denial: AccessDenial, of name: ByteString, isInExec: Bool = false) {
         func cut(_ word: ByteString) -> ByteString { ByteString(Array(word.bytes.prefix(1024))) }
         var entry = AccessLogEntry(
@@ -137,7 +137,7 @@ extension StateServer {
         settleGuards()
     }
 
-    /// Closes a connection whose user is gone, or that would go on hearing what it may not.
+    /// Closes a connection whose user is gone, or that would keep receiving data that it may no longer see.
     private mutating func enforce(on client: StateClient) {
         guard let user = administration.users[client.user] else {
             if client.user != AccessUser.defaultName { closeSoon(client) }

@@ -154,7 +154,7 @@ extension StateServer {
         )
     }
 
-    /// Of a subcommand that takes some optional words.
+    /// Checks the argument count of a subcommand with optional arguments.
     func allowWords(atMost count: Int) throws(RedisError) {
         guard keyspace.arguments.count > count else { return }
         throw RedisError(

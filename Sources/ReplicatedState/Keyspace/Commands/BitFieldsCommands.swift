@@ -31,7 +31,7 @@ extension Keyspace {
         for answer in answers { if let answer { reply.integer(answer) } else { reply.null() } }
     }
 
-    /// What is to be done, and the last bit that is written; nil: none is.
+    /// Parses the operations, and finds the last bit that they write; nil if they write none.
     private func fieldSteps() throws(RedisError) -> ([FieldStep], last: Int?) {
         var steps: [FieldStep] = []
         var overflow = FieldStep.Overflow.wrap
@@ -131,7 +131,7 @@ struct BitField {
             if value > most || added > 0 && added > room { return true }
             return added < 0 && added < 0 &- base ? false : nil
         }
-        // Of a base out of range the room wraps around, and it shows: Redis takes the least of all for too high.
+        // For an out-of-range base, `room` wraps around visibly: Redis treats the minimum as too high.
         let room = highest &- base
         if base > highest || (width != 64 || base >= 0 && added > 0) && added > room { return true }
         let rest = lowest &- base

@@ -26,7 +26,7 @@ extension Keyspace {
 
     private static func mask(_ index: Int) -> UInt8 { 0x80 >> UInt8(truncatingIfNeeded: index & 7) }
 
-    /// Where a bit stands. `width`: of a field, whose number `#n` counts fields.
+    /// Parses a bit offset. `width` is a field's width, for offsets of the form `#n`, which count fields.
     func bitOffset(_ index: Int, width: Int64 = 0) throws(RedisError) -> Int {
         let refusal = RedisError("bit offset is not an integer or out of range")
         let isField = width > 0 && arguments[index].first == UInt8(ascii: "#")

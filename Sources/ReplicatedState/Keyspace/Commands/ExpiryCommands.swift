@@ -1,4 +1,4 @@
-// When keys end (expire.c).
+// Key expiry commands (expire.c).
 
 extension Keyspace {
     /// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT.
@@ -36,7 +36,7 @@ extension Keyspace {
             let isSet = old != Item.never
             if nx, isSet { return false }
             if xx, !isSet { return false }
-            // No expiry is one at the end of time.
+            // A key without an expiry counts as expiring infinitely late.
             if gt, !isSet || time <= old { return false }
             if lt, isSet, time >= old { return false }
             return true

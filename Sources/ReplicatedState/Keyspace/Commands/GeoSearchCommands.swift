@@ -1,8 +1,7 @@
-// GEOSEARCH, GEORADIUS and their relatives (geo.c). What isn't put in order comes from one square after the
-// other, which are others than Redis's.
+// GEOSEARCH, GEORADIUS and their relatives (geo.c). Unsorted results come square by square, and the squares differ from Redis's.
 
 extension Keyspace {
-    /// Where the centre is given, and what is there.
+    /// The variant of the search command, including how its centre is given.
     struct GeoForm: OptionSet {
         let rawValue: UInt8
         /// GEORADIUS: a place; GEORADIUSBYMEMBER: a member.
@@ -63,7 +62,7 @@ extension Keyspace {
         for one in found { write(one, query) }
     }
 
-    /// What stands before the options.
+    /// Parses the arguments before the options.
     private func geoCenter(_ form: GeoForm, _ sorted: SortedObject?) throws(RedisError) -> GeoQuery {
         var query = GeoQuery()
         if form.contains(.byPlace) {

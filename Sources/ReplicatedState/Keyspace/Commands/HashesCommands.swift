@@ -188,7 +188,7 @@ extension Keyspace {
         return (Int(try sampleBound(count)), arguments.count == 4)
     }
 
-    /// A reply of so many elements has to be bounded by something.
+    /// Limits a negative count, which would otherwise allow a reply of any size.
     func sampleBound(_ count: Int64) throws(RedisError) -> Int64 {
         guard count >= -Int64(Limits.stateSampleMaximum) else {
             throw RedisError("value is out of range")
@@ -201,7 +201,7 @@ extension Keyspace {
         guard total > 0 else { return [] }
         if count < 0 { return (0..<(0 - count)).map { _ in dice.below(total) } }
         if count >= total { return Array(0..<total) }
-        // Floyd's: each index below `total` is as likely.
+        // Floyd's algorithm: every index below `total` is equally likely.
         if count < total / 4 {
             var seen = Set<Int>()
             var chosen: [Int] = []

@@ -52,7 +52,7 @@ extension Keyspace {
                 isCorrupted = true
             }
         }
-        // What was added before the fault was met stays.
+        // Elements that were added before the corruption was found stay.
         if isChanged {
             sum.forgetCount()
             keep(sum, key, at: existing)
@@ -69,7 +69,7 @@ extension Keyspace {
         record(.editString(stored(key), bytes))
     }
 
-    /// A read: unlike Redis it doesn't remember the count in the string, since to replicas that were a write.
+    /// A read: unlike Redis it doesn't remember the count in the string, since replicas would see that as a write.
     mutating func countHyperLogLog() throws(RedisError) {
         if arguments.count == 2 {
             guard let one = try hyperLogLogToChange(findToRead(arguments[1])) else {

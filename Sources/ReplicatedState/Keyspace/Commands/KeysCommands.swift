@@ -111,7 +111,7 @@ extension Keyspace {
         }
     }
 
-    /// The mutations that make this value of nothing.
+    /// Records the mutations that create this value from scratch.
     mutating func recordWhole(_ value: Value, under key: ByteString) {
         switch value {
         case .integer, .text, .raw: record(.setString(key, value.string ?? .empty))

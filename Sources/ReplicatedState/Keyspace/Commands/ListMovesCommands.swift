@@ -20,11 +20,11 @@ extension Keyspace {
         try move(arguments[1], from, to: arguments[2], to)
     }
 
-    /// The source is a list that is there.
+    /// The source must be an existing list.
     private mutating func move(
         _ source: ByteString, _ from: ListEnd, to destination: ByteString, _ to: ListEnd
     ) throws(RedisError) {
-        // First, since a destination whose time has come is removed by that look, and its place given away.
+        // Look up the destination first: that removes it if it has expired, which shifts indices.
         _ = try listToChange(destination)
         guard let (index, object) = try listToChange(source) else { return reply.null() }
         if source == destination {
@@ -84,7 +84,7 @@ extension Keyspace {
         wait = Wait(keys: keys, purpose: .pop(from: end), timeout: timeout)
     }
 
-    /// LMPOP, and BLMPOP where `first` is 2: the place of the number of keys.
+    /// LMPOP, and BLMPOP where `first` is 2: the index of the number of keys.
     mutating func popFromFirst(countAt first: Int) throws(RedisError) {
         let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }
@@ -113,8 +113,7 @@ extension Keyspace {
 
     // MARK: Serving who waited
 
-    /// Does what somebody waited for with what is at `key` now, and writes the answer; false: there is
-    /// nothing for it yet.
+    /// Serves a blocked command from `key`, and writes the reply. Returns false if the key has nothing for it yet.
     mutating func serve(_ purpose: Wait.Purpose, from key: ByteString) -> Bool {
         if case .readGroup(let read) = purpose { return serve(read, from: key) }
         guard let index = find(key) else { return false }

@@ -1,4 +1,4 @@
-// Lists (t_list.c), but for what waits.
+// Lists (t_list.c), except for the blocking commands.
 
 extension Keyspace {
     private mutating func listToRead(_ key: ByteString) throws(RedisError) -> ListObject? {
@@ -144,7 +144,7 @@ extension Keyspace {
         let ring = object.ring
         let element = arguments[2]
         var found: [Int] = []
-        // Of the least number Redis's negation is itself, which any match reaches.
+        // In Redis, negating the minimum gives the minimum again, a rank that any match reaches.
         let rank = options.rank == .min ? 1 : options.rank.magnitude
         var matches: UInt64 = 0
         let length = options.longest == 0 ? ring.count : min(ring.count, Int(options.longest))
@@ -245,7 +245,7 @@ extension Keyspace {
                 left -= 1
             }
         }
-        // From the tail on, so that the places before stay what they are.
+        // Start at the tail, so that earlier indices stay valid.
         for step in positions.indices {
             let position = positions[wanted < 0 ? step : positions.count - 1 - step]
             object.ring.remove(position..<position + 1)

@@ -31,7 +31,7 @@ extension Keyspace {
         var count = 0
         for index in 2..<arguments.count {
             let isNew = object.add(arguments[index], limits: settings)
-            // What is there is added too, where another replica may remove it at this moment.
+            // Record an existing member too, since another replica may be removing it concurrently.
             if isNew || settings.hasReplicas { record(.addMember(stored(key), arguments[index])) }
             if isNew { count += 1 }
         }
@@ -152,7 +152,7 @@ extension Keyspace {
 
     // MARK: Several sets
 
-    /// By what the names of its commands say.
+    /// The raw values are spelled as in the commands' names.
     enum SetOperation: String {
         case union
         case intersection = "inter"
@@ -225,7 +225,7 @@ extension Keyspace {
         reply.integer(combined(.intersection, sets, limit: limit == 0 ? .max : limit).count)
     }
 
-    /// Puts a result in the place of whatever the key held; an empty one leaves nothing there, and false is answered.
+    /// Replaces the key's value with a result. An empty result deletes the key, and returns false.
     mutating func replaceWhole(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
         let existed = delete(key)
         if isEmpty {

@@ -16,7 +16,7 @@ extension Keyspace {
 
     private struct Weighed {
         var element: ByteString
-        /// Where it stood.
+        /// The element's original index.
         var position: Int
         var score = 0.0
         /// nil: nothing is there to compare.
@@ -73,7 +73,7 @@ extension Keyspace {
             } else if word.isWord("by"), left >= 1 {
                 let pattern = SortPattern(arguments[position + 1])
                 options.by = pattern
-                // Once constant, always: that is how Redis reads a later BY.
+                // As in Redis, a later BY doesn't undo a constant one.
                 if !pattern.hasStar { options.keepsOrder = true }
                 position += 1
             } else if word.isWord("get"), left >= 1 {
@@ -179,13 +179,13 @@ extension Keyspace {
     }
 }
 
-/// `weight_*`, `object_*->name`, `#`: where something about an element stands.
+/// `weight_*`, `object_*->name`, `#`: a pattern that looks up a value for an element.
 private struct SortPattern {
     private let before: [UInt8]
     private let after: [UInt8]
     let hasStar: Bool
     let isElement: Bool
-    /// Of a hash.
+    /// The hash field, if the pattern names one.
     let field: ByteString?
 
     init(_ text: ByteString) {

@@ -7,7 +7,7 @@ extension Keyspace {
         func combine(_ a: Double, _ b: Double) -> Double {
             switch self {
             case .sum:
-                // Infinities of both signs are a zero.
+                // Opposite infinities add up to zero.
                 let sum = a + b
                 return sum.isNaN ? 0 : sum
             case .min: return b < a ? b : a
@@ -58,7 +58,7 @@ extension Keyspace {
         var limit = 0
     }
 
-    /// `first`: the place of the number of keys. `stores`: the key before it gets the result.
+    /// `first`: the index of the number of keys. `stores`: the key before it gets the result.
     mutating func combineSorted(
         _ operation: SetOperation, countAt first: Int, stores: Bool = false, onlyCounts: Bool = false
     ) throws(RedisError) {

@@ -1,6 +1,6 @@
 // ZRANGE and its relatives: by rank, by score, by name (t_zset.c).
 
-/// Scores from … to …, each itself in or out.
+/// A range of scores; each end is inclusive or exclusive.
 struct ScoreBounds {
     var (low, high) = (0.0, 0.0)
     var (isLowOpen, isHighOpen) = (false, false)
@@ -14,7 +14,7 @@ struct ScoreBounds {
     private static func bound(_ text: ByteString) -> (Double, Bool)? {
         let isOpen = text.first == UInt8(ascii: "(")
         let digits = isOpen ? ByteString(Array(text.bytes.dropFirst())) : text
-        // Nothing is zero to C's strtod.
+        // C's strtod reads an empty string as zero.
         if digits.count == 0 { return (0, isOpen) }
         // Unlike a score, a bound may overflow.
         if let value = digits.double { return (value, isOpen) }
@@ -31,7 +31,7 @@ struct ScoreBounds {
     }
 }
 
-/// Members from … to …, in the order of their bytes.
+/// A lexicographic range of members.
 struct NameBounds {
     private enum Bound {
         case least, greatest
@@ -76,7 +76,7 @@ struct NameBounds {
 }
 
 extension Keyspace {
-    /// By what the names of its commands say.
+    /// The raw values are spelled as in the commands' names.
     enum RangeKind: String {
         case rank, score
         case name = "lex"
@@ -90,7 +90,7 @@ extension Keyspace {
         var limit: Int64 = -1
     }
 
-    /// ZRANGE and what it replaces. `first`: the place of the key; `stores`: ZRANGESTORE.
+    /// ZRANGE and what it replaces. `first`: the index of the key; `stores`: ZRANGESTORE.
     mutating func scoredRange(
         _ kind: RangeKind? = nil, reversed: Bool? = nil, first: Int = 1, stores: Bool = false
     ) throws(RedisError) {

@@ -200,7 +200,7 @@ extension Keyspace {
         wait = Wait(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
     }
 
-    /// ZMPOP, and BZMPOP where `first` is 2: the place of the number of keys.
+    /// ZMPOP, and BZMPOP where `first` is 2: the index of the number of keys.
     mutating func popScoresFromFirst(countAt first: Int) throws(RedisError) {
         let number = try count(first, atLeast: 1, or: "numkeys should be greater than 0")
         guard number < arguments.count, first + number + 1 < arguments.count else { throw .syntax }

@@ -21,7 +21,7 @@ extension Keyspace {
         if let index = databases[selected].items.index(of: open.key) { resized(at: index) }
     }
 
-    /// The consumer is there now, and is made if it wasn't.
+    /// Marks the consumer as seen now, and creates it if needed.
     mutating func see(_ consumer: ByteString, _ open: OpenGroup) {
         if open.group.consumers[consumer] == nil { notify(.stream, "xgroup-createconsumer", open.key) }
         if open.group.consumers[consumer]?.seen != now { change(open, .consumer(consumer, seen: now)) }
@@ -149,14 +149,14 @@ extension Keyspace {
         try admitGroups()
         if found == nil { put(.stream(stream), under: key, expiry: Item.never) }
         let open = OpenGroup(key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
-        // What one replica wrote while another destroyed a group of this name.
+        // Remove records that one replica wrote while another destroyed a group of this name.
         for removal in open.group.records(removing: true) { change(open, removal) }
         change(open, .start(position.id, read: position.read))
         finish(open)
         notify(.stream, "xgroup-create", key)
     }
 
-    /// All behind the position is due again.
+    /// Makes all entries after the position due again.
     private mutating func reset(_ open: OpenGroup, to position: StreamGroup.Position) {
         for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { forgetDone(id, open) }
         for index in open.group.pending.positions(from: position.id) {

@@ -101,7 +101,7 @@ extension Keyspace {
     private mutating func take(_ entry: StreamObject.Entry, _ claim: Claim, _ open: OpenGroup) {
         see(arguments[3], open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
-        // It stays due if it was, and else stays delivered.
+        // The entry stays due if it was, and else stays delivered.
         let isRecorded = entry.id > open.group.start && !open.group.isDue(entry)
         let delivery = StreamGroup.Delivery(
             consumer: arguments[3], time: claim.time,
@@ -181,7 +181,7 @@ extension Keyspace {
         }
         let open = try pendingGroup()
         var (claimed, deleted): ([StreamObject.Entry], [EntryID]) = ([], [])
-        // Each wanted entry pays for a look at ten.
+        // Scan at most ten entries for each requested one.
         var next = open.group.pending.positions(from: start).lowerBound
         var looks = most * 10
         while next < open.group.pending.count, looks > 0, claimed.count + deleted.count < most {

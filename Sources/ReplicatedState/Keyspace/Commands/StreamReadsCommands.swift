@@ -1,6 +1,6 @@
 // XREAD and XREADGROUP, at once or after a wait.
 
-/// What XREADGROUP asks of each of its streams.
+/// The XREADGROUP options that apply to each of its streams.
 struct GroupRead {
     var group: ByteString
     var consumer: ByteString
@@ -96,7 +96,7 @@ extension Keyspace {
                 group: $0.group, consumer: $0.consumer, count: most,
                 needsAcknowledgement: options.needsAcknowledgement)
         }
-        // The head stands before the streams, and is known after them: a key may be named twice.
+        // The reply's header precedes the streams, but is known only after them: a key may be named twice.
         let start = reply.bytes.count
         var served = 0
         for (key, object, after) in streams {
@@ -241,14 +241,14 @@ extension Keyspace {
             guard deliver(read, of: key, object, after: .greatest) else { return false }
             insertHead(1, at: start)
         } else {
-            // A key whose time has come stays while a job has it.
+            // An expired key stays while a job holds it.
             guard let error = loss(of: read.group, key, in: selected) else { return false }
             reply.error(error.text)
         }
         return true
     }
 
-    /// What a reader that waited is told once its stream or its group is gone; nil: both are there.
+    /// The error for a blocked reader whose stream or group is gone; nil if both exist.
     func loss(of group: ByteString, _ key: ByteString, in database: Int) -> RedisError? {
         guard case .stream(let object)? = databases[database].items[key]?.value else {
             return RedisError(coded: "UNBLOCKED the stream key no longer exists")

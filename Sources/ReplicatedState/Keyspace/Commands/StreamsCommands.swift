@@ -94,7 +94,7 @@ extension Keyspace {
             let milliseconds = max(UInt64(max(now, 0)), last.milliseconds)
             let own = settings.streamSequence
             if milliseconds > last.milliseconds { return EntryID(milliseconds: milliseconds, sequence: own) }
-            // The next of one's own numbers; they lie `streamSequenceStep` apart.
+            // This replica's next sequence number; its numbers lie `streamSequenceStep` apart.
             let step = KeyspaceSettings.streamSequenceStep
             let (sum, over) = last.sequence.addingReportingOverflow(own == 0 ? 1 : step)
             guard !over else { return EntryID(milliseconds: milliseconds &+ 1, sequence: own) }
@@ -120,8 +120,8 @@ extension Keyspace {
         var limit: Int?
     }
 
-    /// MAXLEN and MINID with what belongs to them, and what `other` takes; `index` is then behind them. Without
-    /// `other` nothing may follow.
+    /// Parses MAXLEN and MINID with their options, and any that `other` accepts, and advances `index` past them. Without `other`
+    /// nothing may follow.
     private func trimming(
         _ index: inout Int, other: ((ByteString) -> Bool)? = nil
     ) throws(RedisError) -> Trimming? {
@@ -166,7 +166,7 @@ extension Keyspace {
         return isGiven ? trimming : nil
     }
 
-    /// How many entries went. An approximate bound takes whole nodes, as if the stream had always been cut into
+    /// Returns the number of removed entries. An approximate bound takes whole nodes, as if the stream had always been cut into
     /// nodes of `streamNodeEntries`.
     private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: Trimming) -> Int {
         var excess = 0
@@ -175,7 +175,7 @@ extension Keyspace {
         if trimming.isApproximate {
             let limit = trimming.limit ?? 100 * streamNodeEntries
             if limit > 0 { excess = min(excess, limit) }
-            // Where all of them go, the last ones do too, however few lie together.
+            // If all entries go, a partly filled last node goes too.
             if excess < object.count {
                 let gone = Int(object.removed.magnitude % UInt64(streamNodeEntries))
                 excess = max(excess - (gone + excess) % streamNodeEntries, 0)
@@ -315,7 +315,7 @@ extension Keyspace {
         for word in entry.words { reply.bulk(word) }
     }
 
-    /// An end of XRANGE: an id, one that is left out, or one of the two ends of all.
+    /// Parses a bound of XRANGE: an id, an exclusive id, `-` or `+`.
     func bound(_ index: Int, isStart: Bool) throws(RedisError) -> EntryID {
         let text = arguments[index]
         guard text.first == UInt8(ascii: "(") else {
@@ -331,7 +331,7 @@ extension Keyspace {
 
     // MARK: Ids
 
-    /// `ms-seq`; `ms` alone has the sequence given here, and `-` and `+` are the ends of all where they may be.
+    /// Parses `ms-seq`. `ms` alone gets the given sequence; `-` and `+`, where allowed, are the least and greatest ids.
     static func streamID(
         _ text: ByteString, sequence: UInt64, knowsEnds: Bool = false
     ) throws(RedisError) -> EntryID {
@@ -345,7 +345,7 @@ extension Keyspace {
         return EntryID(milliseconds: milliseconds, sequence: sequence)
     }
 
-    /// Decimal digits alone, that fit; nil of anything else.
+    /// Nil unless the bytes are all decimal digits and the number fits.
     private static func unsigned(_ digits: ArraySlice<UInt8>) -> UInt64? {
         guard !digits.isEmpty, digits.count <= 20 else { return nil }
         var value: UInt64 = 0

@@ -44,7 +44,7 @@ extension Keyspace {
         reply.integer(whole.count)
     }
 
-    /// Changes a string's bytes where they are, if nobody else holds them.
+    /// Changes a string's bytes in place, if nobody else holds them.
     ///
     /// - Parameter notes: false: the caller says itself that the key has changed.
     mutating func edit(
@@ -136,7 +136,7 @@ extension Keyspace {
 }
 
 extension Value {
-    /// The bytes of a string; nil: it is none.
+    /// A string's length in bytes; nil for other types.
     var stringCount: Int? {
         switch self {
         case .integer(let number): DecimalText.width(of: number)
@@ -146,7 +146,7 @@ extension Value {
     }
 }
 
-/// The longest common subsequence of two strings, by a table of those of their beginnings.
+/// The longest common subsequence of two strings, by dynamic programming over their prefixes.
 private struct CommonSubsequence {
     let a: [UInt8]
     let b: [UInt8]

@@ -85,7 +85,7 @@ extension Keyspace {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
             } else if old.otherKind != nil {
-                // What replicas delete has no expiry any more: it is set again where it stays.
+                // The deletion also removes the expiry at the replicas, so record it again if it is kept.
                 record(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
         }
@@ -214,9 +214,9 @@ extension Keyspace {
 }
 
 extension HashTable.Entry where Value == Keyspace.Item {
-    /// Puts a string in the place of the value, whatever that was. The expiry stays.
+    /// Replaces any value with a string. The expiry stays.
     ///
-    /// All at once, since each way from the keyspace to an item asks of three arrays whether anybody else has them.
+    /// Done in one call, since each access from the keyspace to an item makes uniqueness checks on three arrays.
     fileprivate mutating func replaceString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
         key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {
@@ -246,7 +246,7 @@ struct SetOptions {
     var returnsOld = false
     var keepsExpiry = false
     var persists = false
-    /// The number that says when; it is read when its turn comes.
+    /// The expiry argument, which is parsed later.
     var amount: ByteString?
     var isMilliseconds = false
     var isAbsolute = false

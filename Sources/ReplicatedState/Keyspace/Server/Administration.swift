@@ -1,6 +1,6 @@
 import Primitives
 
-/// What the server keeps for the commands that administer it. No ordinary command looks here while `isGuarded` is false.
+/// The server's state for administrative commands. No ordinary command looks here while `isGuarded` is false.
 final class Administration {
     // MARK: As the catalog has them
 
@@ -8,7 +8,7 @@ final class Administration {
     var users: [ByteString: AccessUser] = [:]
     var hasHadUsers = false
     var libraries: [ByteString: ScriptLibrary] = [:]
-    /// By their names in small letters.
+    /// The functions by lower-case name.
     var functions: [ByteString: (library: ScriptLibrary, function: ScriptLibrary.Function)] = [:]
 
     // MARK: Of this replica, until it ends
@@ -20,7 +20,7 @@ final class Administration {
     var slowCallCount = 0
     var latencies: [String: LatencyEvent] = [:]
     var monitors: [ClientID] = []
-    /// What the monitors are sent once the request is answered.
+    /// The lines that the monitors are sent once the request is answered.
     var monitorLines: [UInt8] = []
     var pause: (end: MonotonicTime, isOfAll: Bool)?
     /// Clients whose next request waits for the end of the pause.
@@ -29,17 +29,17 @@ final class Administration {
     var nextIdleLook: MonotonicTime?
     /// The error of the last command of the script that runs, which is counted already.
     var scriptError: ByteString?
-    /// The keys that it declared.
+    /// The keys that the running script declared.
     var scriptKeys: [ByteString] = []
 }
 
-/// What the server is told of the machine. The defaults are a simulation's, in which commands take no time.
+/// The server's access to the machine. The defaults are a simulation's, in which commands take no time.
 package struct StateSystem: Sendable {
     /// Monotonic nanoseconds. It is read once for each command.
     package var clock: @convention(c) () -> UInt64 = { 0 }
     /// Microseconds that the process has spent in the kernel, and outside it.
     package var processorTime: (@Sendable () -> (system: Int, user: Int))?
-    /// Good enough for a password.
+    /// A source of random numbers that are good enough for a password.
     package var secretNumber: (@Sendable () -> UInt64)?
 
     package init() {}
@@ -51,7 +51,7 @@ extension StateServer {
         Int(configuration.remembered.first { $0.name == name }?.value.integer ?? 0)
     }
 
-    /// Brings what every command reads in line with users, monitors, the pause and the settings.
+    /// Updates the flags that every command checks, from the users, monitors, pause and settings.
     mutating func settleGuards() {
         let isMonitored = !administration.monitors.isEmpty
         // A request of the last user may be under way when that user is removed.

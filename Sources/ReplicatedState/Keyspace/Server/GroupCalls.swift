@@ -1,4 +1,4 @@
-// What a replica of a strong state has the leader run for its clients, and what comes back, as bytes.
+// The encoding of the calls that a strong replica forwards to the leader for its clients, and of their answers.
 
 import Primitives
 
@@ -8,11 +8,11 @@ package struct GroupCalls: Hashable, Sendable {
         package var words: [ByteString]
         /// Nil: `words` is a command. Else they are the keys that the client watched, and this is what EXEC runs.
         package var transaction: [[ByteString]]?
-        /// One of those keys is known to have changed.
+        /// A watched key is known to have changed.
         package var isDisturbed = false
     }
 
-    /// Of RESP.
+    /// The RESP version.
     package var version: UInt8
     package var database: Int
     package var calls: [Call]
@@ -58,7 +58,7 @@ package struct GroupCalls: Hashable, Sendable {
     }
 }
 
-/// What one client is answered.
+/// The leader's answer to one client.
 package struct GroupAnswer: Hashable, Sendable {
     /// The last call waits for one of these keys: it is to be asked again once there is something.
     package struct Waiting: Hashable, Sendable {
@@ -70,7 +70,7 @@ package struct GroupAnswer: Hashable, Sendable {
 
     /// The database that is selected afterwards.
     package var database: Int
-    /// One for each call, but for the last where that waits.
+    /// A reply for each call, except for the last call if it blocks.
     package var replies: [[UInt8]]
     package var waiting: Waiting?
 

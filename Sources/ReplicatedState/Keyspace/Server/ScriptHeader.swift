@@ -24,7 +24,7 @@ struct ScriptHeader {
         }
     }
 
-    /// Of a function.
+    /// Creates the header of a function from its flags.
     init(flags: ArraySlice<UInt8>) throws(RedisError) {
         isAbsent = false
         try take(flags: flags)
@@ -44,10 +44,10 @@ struct ScriptHeader {
     }
 }
 
-/// What the commands of a script that runs may do.
+/// The restrictions on a running script's commands.
 struct ScriptRun {
     var isReadOnly: Bool
-    /// There was no memory left when it began, and it hasn't said that it does without.
+    /// Memory was exhausted when the script began, and it hasn't declared that it can run anyway.
     var isShortOfMemory: Bool
     /// The keyspace's changes when it began.
     let changesBefore: Int

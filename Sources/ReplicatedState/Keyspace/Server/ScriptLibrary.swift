@@ -8,7 +8,7 @@ struct ScriptLibrary {
     }
 
     let name: ByteString
-    /// Its code, then what `ScriptEngine.load` returned.
+    /// The library's code, then the words that `ScriptEngine.load` returned.
     let words: [ByteString]
     private(set) var functions: [Function] = []
 

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What the server knows of one connection.
+/// The server's state of one connection.
 final class StateClient {
     let id: ClientID
     /// As CLIENT LIST gives it: `127.0.0.1:40000`.
@@ -14,17 +14,17 @@ final class StateClient {
     var parser = RequestParser()
     /// All that arrived was run, or is the beginning of a request: only more input helps.
     var isHungry = true
-    /// What the server's `unreadInput` has of it.
+    /// This connection's share of the server's `unreadInput`.
     var unreadInput = 0
     /// Replies and pushes that wait to be taken.
     var output: [UInt8] = []
-    /// The server's list of connections with output has it.
+    /// The connection is in the server's list of those with output.
     var isListed = false
     /// The connection takes no more bytes for now.
     var isPaused = false
-    /// The server's list of those whose requests wait has it.
+    /// The connection is in the server's list of those whose requests wait.
     var isWaiting = false
-    /// Nothing more is read of it, and it is closed once its output is taken.
+    /// No more input is read, and the connection closes once its output is taken.
     var isClosing = false
 
     // MARK: What it has said of itself
@@ -36,7 +36,7 @@ final class StateClient {
     var libraryVersion = ByteString.empty
     var isAuthenticated: Bool
     var user = AccessUser.defaultName
-    /// It isn't the default user just because that needs no password.
+    /// The client has authenticated, rather than being the default user because that needs no password.
     var hasSignedIn = false
     var noEvict = false
     var replies = Replies.all
@@ -50,9 +50,9 @@ final class StateClient {
     var asking = Asking.nothing
     /// None of its requests is read until those are answered.
     var isStalled = false
-    /// When a command that waits, and is asked again, gives up.
+    /// The deadline of a blocking command, across its retries.
     var waitDeadline: MonotonicTime?
-    /// Up to which entry of the group's log its output has seen the state; in an eventual state, which large batch.
+    /// The last log entry that the client's output reflects; in an eventual state, the last large batch.
     var seen: UInt64 = 0
 
     // MARK: What it does
@@ -69,8 +69,8 @@ final class StateClient {
     var channels: [ByteString] = [] { didSet { subscriptions = channels.count + patterns.count } }
     var patterns: [ByteString] = [] { didSet { subscriptions = channels.count + patterns.count } }
 
-    // What is asked of every command. A plain number of an object is read without the runtime's check that
-    // nobody changes it meanwhile, which a collection isn't.
+    // Every command reads these fields. Unlike a collection, a plain number in an object is read without the runtime's
+    // exclusivity check.
 
     private(set) var isInTransaction = false
     private(set) var subscriptions = 0
@@ -103,7 +103,7 @@ final class StateClient {
         self.isAuthenticated = isAuthenticated
     }
 
-    /// One line of CLIENT LIST.
+    /// The client's line of CLIENT LIST.
     ///
     /// - Parameter unread: bytes that arrived and aren't read yet.
     func description(now: Now, unread: Int) -> String {

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What the workload's own configuration says of its state, and what CONFIG SET may change of it.
+/// The state's settings: those from the workload's configuration, and those that CONFIG SET may change.
 package struct StateConfiguration: Sendable {
     package enum Consistency: String, Sendable {
         case none, eventual, strong
@@ -14,7 +14,7 @@ package struct StateConfiguration: Sendable {
         }
     }
 
-    /// What becomes of commands that are atomic on their own replica only.
+    /// The treatment of commands that are atomic on their own replica only.
     package enum Conditional: String, Sendable {
         case allow, warn, deny
     }

@@ -1,4 +1,4 @@
-// Commands about what there is not, whose answer is true all the same: clients ask before they know.
+// Commands about absent features. They get truthful answers, since clients probe for those features.
 
 extension StateServer {
     // MARK: Clusters (cluster.c)
@@ -9,7 +9,7 @@ extension StateServer {
 
     // MARK: A master, an allocator's statistics
 
-    /// REPLICAOF NO ONE asks for what is so already.
+    /// REPLICAOF NO ONE succeeds, since it changes nothing.
     mutating func replicate() throws(RedisError) {
         guard keyspace.arguments[1].isWord("no"), keyspace.arguments[2].isWord("one") else {
             throw RedisError("this server follows no master: its replicas are the workload's instances")

@@ -1,7 +1,7 @@
 // Commands that run in a job, and requests that wait for the keys of a job: see LargeWork.swift.
 import Primitives
 
-/// What the server keeps while jobs run.
+/// The server's state while jobs run.
 struct ServerBackground {
     var command: CommandJob?
     /// Requests that were read and wait for a lock, in their order. Their connections are stalled.
@@ -126,7 +126,7 @@ extension StateServer {
         client.isStalled = true
     }
 
-    /// Puts what a command's job has made in the place of its keys, all at once, and answers.
+    /// Replaces the command's keys with its job's results, atomically, and replies.
     mutating func finishJob(now: Now) {
         guard let job = background.command, job.isDone, !keyspace.large.holdsWriters else { return }
         setTime(now)

@@ -12,7 +12,7 @@ extension StateServer {
         keyspace.reply.ok()
     }
 
-    /// Of Redis 7.2, since every client library of today says it first.
+    /// A command of Redis 7.2, supported because current client libraries send it first.
     mutating func setClientInfo() throws(RedisError) {
         let option = keyspace.arguments[2]
         let value = keyspace.arguments[3]

@@ -1,4 +1,4 @@
-// COMMAND: the table, told to clients (server.c).
+// COMMAND: describes the command table to clients (server.c).
 
 import Primitives
 
@@ -173,7 +173,7 @@ extension StateServer {
 }
 
 extension RedisCommand {
-    /// What this call of SET or BITFIELD does with its key, which depends on its words.
+    /// The key flags of this call of SET or BITFIELD, which depend on its arguments.
     func flags(of arguments: ContiguousArray<ByteString>) -> [Substring] {
         let words = arguments.dropFirst(name == "set" ? 3 : 2)
         let writes = name == "set" || words.contains { $0.isWord("set") || $0.isWord("incrby") }

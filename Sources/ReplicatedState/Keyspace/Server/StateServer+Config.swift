@@ -1,9 +1,9 @@
-// CONFIG: what can be told, and the little of it that can be changed (config.c).
+// CONFIG: reports settings, and changes the few that can be changed (config.c).
 
 import Primitives
 
 extension StateConfiguration {
-    /// What programs ask for, or set to what it is. Those in `effective` change something; the others are only told again.
+    /// Settings that programs read, or set to their current value. Only those in `effective` have an effect.
     static let defaults: [(name: String, value: ByteString)] = [
         ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
         ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),
@@ -22,14 +22,14 @@ extension StateConfiguration {
         ("stream-node-max-bytes", "4096"), ("tcp-keepalive", "300"),
         ("timeout", "0"),
     ]
-    /// Remembered settings whose other values would be a promise that isn't kept.
+    /// Settings that accept no other value, since the server wouldn't honour it.
     static let fixed = [
         "databases", "appendonly", "appendfsync", "maxmemory-policy", "save",
         "activedefrag", "min-replicas-to-write", "acl-pubsub-default", "maxmemory-clients",
     ]
-    /// Those that redis-server takes at its start alone.
+    /// Settings that redis-server accepts only at startup.
     static let immutable = ["bind", "daemonize", "port", "replicaof", "slaveof"]
-    /// Those that are numbers and count, with their ranges.
+    /// Numeric settings that have an effect, with their ranges.
     static let effective: [String: ClosedRange<Int>] = [
         "acllog-max-len": 0...Limits.stateLogEntriesMaximum, "latency-monitor-threshold": 0...Int.max,
         "slowlog-log-slower-than": -1...Int.max, "slowlog-max-len": 0...Int.max,
@@ -44,7 +44,7 @@ extension StateConfiguration {
 }
 
 extension StateServer {
-    /// Numbers that count, by their names; the older ones of Redis 6 too.
+    /// Numeric settings that have an effect, by name, including the older names of Redis 6.
     private static let numbers:
         [(name: String, path: any WritableKeyPath<KeyspaceSettings, Int> & Sendable)] = [
             ("hash-max-listpack-entries", \.hashListpackEntries),

@@ -55,7 +55,7 @@ extension StateServer {
         }
     }
 
-    /// Makes these and the kept ones all libraries, or changes nothing.
+    /// Replaces all libraries with these and the kept ones, or changes nothing.
     private mutating func store(
         _ added: [ScriptLibrary], beside kept: [ByteString: ScriptLibrary]
     ) throws(RedisError) {

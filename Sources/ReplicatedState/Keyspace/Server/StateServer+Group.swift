@@ -11,10 +11,10 @@
 //   A command that waits for an element isn't kept at the leader: it is answered with what it waits for, and asked again
 //   as soon as that is here.
 //
-//   Keys end when the leader says so. So no time passes for them here, but while `execute` runs.
+//   Only the leader expires keys. So time stands still for them here, except while `execute` runs.
 //
-//   The leader's keyspace is ahead of what is committed. What a client was shown of that stays in its output until the
-//   group has agreed to it (`committed`).
+//   The leader's keyspace is ahead of the committed state. Replies that reflect uncommitted changes stay in the client's output
+//   until those are committed (`committed`).
 
 import Primitives
 
@@ -23,9 +23,9 @@ struct PostponedCall {
     enum Way {
         /// The leader runs it.
         case leader
-        /// It runs here, once this replica has all that was acknowledged.
+        /// The request runs locally, once this replica has all acknowledged writes.
         case here
-        /// It runs here behind the others.
+        /// The request runs locally, after the earlier ones.
         case behind
     }
 
@@ -33,16 +33,16 @@ struct PostponedCall {
     let way: Way
     /// Nobody wants its reply.
     var isSilent = false
-    /// Nothing else goes with it to the right.
+    /// No later request goes in the same batch.
     var isLast = false
 }
 
-/// What of a client's postponed requests is on its way.
+/// The progress of a client's postponed requests.
 enum Asking {
     case nothing
     /// The owner takes them at the end of the turn.
     case listed
-    /// So many of the first ones.
+    /// This many leading requests were sent.
     case sent(Int)
 }
 
@@ -60,14 +60,14 @@ extension StateServer {
         if let command = try? commandOfCall(), let way = way(of: command), !goesAlone(command) {
             postpone(command, way)
         } else {
-            // Whatever it is answered, errors too, comes after the others' answers.
+            // The reply, even an error, must follow the earlier requests' replies.
             current.postponed.append(PostponedCall(words: keyspace.arguments, way: .behind))
             current.isStalled = true
         }
         return true
     }
 
-    /// It changes the connection, so no other request goes to the group with it.
+    /// Whether the command changes the connection, so that no other request goes to the group with it.
     private func goesAlone(_ command: RedisCommand) -> Bool {
         command.group == .transactions || command.group == .connection
     }
@@ -107,7 +107,7 @@ extension StateServer {
         askers.append(client.id)
     }
 
-    /// The leader is given the text, which it may not know. What can't run is told here.
+    /// The leader is sent the script's text, which it may not know. A script that can't run is refused here.
     private mutating func knowsScript(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
@@ -130,7 +130,7 @@ extension StateServer {
 
     // MARK: The owner's turn
 
-    /// What clients have asked since the last call.
+    /// Takes the requests that clients have made since the last call.
     package mutating func takeAskings() -> [GroupAsking] {
         guard !askers.isEmpty else { return [] }
         let ids = askers
@@ -196,7 +196,7 @@ extension StateServer {
         }
     }
 
-    /// Nobody answers what this client has asked.
+    /// Fails a client's requests that the group won't answer.
     ///
     /// - Parameter text: with its code.
     mutating func refuse(_ id: ClientID, _ text: String) {
@@ -207,7 +207,7 @@ extension StateServer {
             now: now)
     }
 
-    /// All that was acknowledged before these clients asked is in the keyspace here.
+    /// Runs these clients' reads. The keyspace now has every write that was acknowledged before they asked.
     package mutating func read(_ ids: [ClientID], now: Now) {
         setTime(now)
         for id in ids {
@@ -231,7 +231,7 @@ extension StateServer {
     private mutating func runPostponed(_ client: StateClient) {
         let call = client.postponed.removeFirst()
         keyspace.arguments = call.words
-        // As it was when the request came.
+        // Use the reply mode from when the request arrived.
         let replies = client.replies
         client.replies = call.isSilent ? .none : .all
         isDeciding = true
@@ -240,12 +240,12 @@ extension StateServer {
         client.replies = replies
     }
 
-    /// Runs what stood behind requests that are answered now, and has the next ones asked.
+    /// Runs the requests that waited behind the answered ones, and queues the next ones for the group.
     mutating func goOn(_ client: StateClient) {
         while let next = client.postponed.first, !client.isClosing, client.blocked == nil {
             guard next.way == .behind else { return list(client) }
             enter(client)
-            // It may itself be one for the group, as EXEC is.
+            // This request may itself need the group, as EXEC does.
             let words = client.postponed.removeFirst().words
             let rest = client.postponed
             client.postponed = []
@@ -287,7 +287,7 @@ extension StateServer {
 
     // MARK: The leader
 
-    /// Runs another replica's requests, or the own ones'.
+    /// Runs another replica's requests, or this replica's own.
     ///
     /// - Parameter isDisturbed: whether one of these keys has changed since its client watched it.
     package mutating func execute(
@@ -331,7 +331,7 @@ extension StateServer {
         return answer
     }
 
-    /// By a request that stands before this one.
+    /// Whether an earlier request of this batch has changed one of the keys.
     private func haveChanged(_ keys: [ByteString]) -> Bool {
         keyspace.mutations.contains { !$0.isOfConsumerGroup && $0.key.map(keys.contains) ?? true }
     }
@@ -353,13 +353,13 @@ extension StateServer {
         }
     }
 
-    /// It would change the connection, which isn't here.
+    /// Whether the command would change the connection, which the leader doesn't have.
     private func isOfConnection(_ command: RedisCommand) -> Bool {
         guard command.group == .connection || command.group == .pubsub else { return false }
         return !["select", "ping", "echo", "publish", "spublish"].contains(command.name)
     }
 
-    /// Keys whose time has come, which nobody else takes away.
+    /// Removes expired keys, which only the leader does.
     package mutating func endKeys(now: Now) {
         setTime(now)
         keyspace.ends = keyspace.now
@@ -373,7 +373,7 @@ extension StateServer {
 
     // MARK: A leader that was wrong
 
-    /// The entries from `index` on never were. Those who were to be shown something of them are disconnected.
+    /// The entries from `index` on were discarded. Disconnects the clients whose replies reflect them.
     package mutating func disown(from index: UInt64, now: Now) {
         setTime(now)
         for id in clients.keys.sorted() {
@@ -385,7 +385,7 @@ extension StateServer {
         finish()
     }
 
-    /// The keyspace begins again.
+    /// Empties the keyspace.
     package mutating func forgetAll(now: Now) {
         setTime(now)
         keyspace.apply([.deleteAll])

@@ -123,7 +123,7 @@ extension StateServer {
         }
     }
 
-    /// So many parts of a power of ten.
+    /// Formats `parts / whole`, where `whole` is a power of ten.
     private static func decimal(_ parts: Int, _ whole: Int) -> String {
         "\(parts / whole)." + String(parts % whole + whole).dropFirst()
     }
@@ -141,7 +141,7 @@ extension StateServer {
         keyspace.databases.enumerated().compactMap { number, database in
             guard database.items.count > 0 else { return nil }
             let expiring = database.expiries.count
-            // The middle of those that expire stands for their mean.
+            // The median expiry stands in for the mean.
             let middle = expiring > 0 ? database.expiries[expiring / 2].score - Double(keyspace.now) : 0
             let life = max(0, min(middle, 9e15))
             return (

@@ -1,4 +1,4 @@
-// CRDT.*: what redis-cli is told of the replicas, and may say of them.
+// CRDT.*: commands that inspect and manage the replicas from redis-cli.
 
 /// A replica, as CRDT.REPLICAS tells of it.
 package struct ReplicaDescription: Sendable {
@@ -8,7 +8,7 @@ package struct ReplicaDescription: Sendable {
     package var isConnected: Bool
     /// How many of its changes have come here.
     package var changes: UInt64
-    /// What it had seen when it said so last: names and counters.
+    /// The version vector that the replica last reported: names and counters.
     package var seen: [(name: String, counter: UInt64)]
 }
 

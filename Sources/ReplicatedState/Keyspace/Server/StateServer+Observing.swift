@@ -1,4 +1,4 @@
-// What is noted of the commands that run: their statistics, SLOWLOG, LATENCY and MONITOR.
+// Observation of commands: statistics, SLOWLOG, LATENCY and MONITOR.
 //
 // The clock is read once for each command: one command's end is the next one's beginning. A command that took less than
 // `observedDuration` is only counted.
@@ -8,7 +8,7 @@ import Primitives
 struct CallStatistics: Sendable {
     var calls = 0
     var nanoseconds: UInt64 = 0
-    /// It was refused before it ran.
+    /// Calls that were refused before they ran.
     var rejected = 0
     var failed = 0
 }
@@ -29,7 +29,7 @@ struct LatencyEvent {
 }
 
 extension StateServer {
-    /// Nanoseconds from which on a command is in the slow log, and an event of LATENCY.
+    /// The thresholds, in nanoseconds, for the slow log and for LATENCY events.
     var slowDuration: UInt64 {
         StateServer.duration(setting("slowlog-log-slower-than"), least: 0, unit: 1_000)
     }

@@ -1,4 +1,4 @@
-// CLIENT PAUSE. It holds this replica's clients; what other replicas change goes on arriving, and keys go on ending.
+// CLIENT PAUSE. It holds this replica's clients; what other replicas change goes on arriving, and keys go on expiring.
 
 import Primitives
 
@@ -70,7 +70,7 @@ extension StateServer {
         case "evalsha": return writes(scripts[words[1]])
         case "fcall":
             return administration.functions[words[1].lowercased]?.function.header.writesNothing != true
-        // It is held in Redis, where it writes.
+        // Redis pauses PFCOUNT, since it writes there.
         case "pfcount": return true
         default: return !command.flags.isDisjoint(with: [.write, .mayReplicate])
         }

@@ -93,7 +93,7 @@ extension StateServer {
         hooks.published(channel, message)
     }
 
-    /// Sends a message to its subscribers here; how many they are.
+    /// Sends a message to the local subscribers, and returns their number.
     @discardableResult
     package mutating func publish(_ message: ByteString, to channel: ByteString) -> Int {
         var count = 0
@@ -113,7 +113,7 @@ extension StateServer {
         return count
     }
 
-    /// What happened to keys since, to those who subscribe to it.
+    /// Publishes the pending keyspace events to their subscribers.
     mutating func publishEvents() {
         if keyspace.events.isEmpty { return }
         let events = keyspace.takeEvents()
@@ -141,14 +141,14 @@ extension StateServer {
         }
     }
 
-    /// Sends what isn't an answer.
+    /// Sends a push message.
     mutating func push(to client: StateClient, _ write: (inout RESPWriter) -> Void) {
         if client.isClosing { return }
         let origin = current
         let selected = keyspace.selected
         enter(client)
         write(&keyspace.reply)
-        // Who doesn't read what it has subscribed to is dropped before it takes all memory.
+        // Drop a subscriber that doesn't read its messages, before they take all memory.
         let most = client.isPaused ? unreadPushMaximum : Limits.statePushBytesMaximum
         if keyspace.reply.bytes.count > most, client !== origin {
             keyspace.reply.bytes = []

@@ -67,7 +67,7 @@ extension StateServer {
         }
     }
 
-    /// What the client has sent and nobody has run.
+    /// Updates the count of bytes that the client has sent and that haven't run yet.
     private mutating func noteInput(_ client: StateClient) {
         let unread = client.isHungry || clients[client.id] == nil ? 0 : client.parser.pendingBytes
         unreadInput += unread - client.unreadInput
@@ -80,10 +80,10 @@ extension StateServer {
         waiting.append(client.id)
     }
 
-    /// Everybody's turn is over but that of those who were woken.
+    /// Ends a call by running the requests of the clients that it has woken.
     mutating func finish() {
         if keyspace.isTracked { tellTrackers() }
-        // It ends, since who is woken again has used up some of what it had sent.
+        // The loop ends, since a client that is woken again has consumed some of its input.
         while !woken.isEmpty {
             let id = woken.removeFirst()
             tick = configuration.system.clock()
@@ -93,7 +93,7 @@ extension StateServer {
         keyspace.reply.bytes.removeAll(keepingCapacity: true)
     }
 
-    /// One request, whose words are the keyspace's arguments.
+    /// Runs the request that is in the keyspace's arguments.
     mutating func run(_ client: StateClient) {
         if isGuarded, holds(client) { return }
         statistics.commands &+= 1
@@ -112,7 +112,7 @@ extension StateServer {
         if isGuarded { tellMonitors() }
     }
 
-    /// What was written since `start` isn't the whole of a reply: an error stands for it.
+    /// Replaces the incomplete reply that was written since `start` with an error.
     mutating func refuseReply(from start: Int) {
         keyspace.reply.isTooLong = false
         keyspace.reply.bytes = Array(keyspace.reply.bytes.prefix(start))
@@ -121,8 +121,7 @@ extension StateServer {
                 + (keyspace.isInScript ? "" : ", or raise `memory` in the workload's config"))
     }
 
-    /// CLIENT REPLY: what was answered is taken back. What SUBSCRIBE and its relatives say isn't an answer: it goes to
-    /// those too who want none.
+    /// CLIENT REPLY: discards the reply. Messages of SUBSCRIBE and its relatives aren't replies, and are sent regardless.
     private mutating func silence(_ client: StateClient, _ mode: StateClient.Replies, from start: Int) {
         switch (mode, client.replies) {
         case (_, .none), (.allButThis, .allButThis):
@@ -266,7 +265,7 @@ extension StateServer {
         if isRefused { throw .noMemory }
     }
 
-    /// What several replicas can't do, or can't do as one.
+    /// Checks for commands that a replicated state can't run, or can't run atomically.
     private mutating func admitToReplicas(_ command: RedisCommand) throws(RedisError) {
         guard command.modes.contains(configuration.consistency.mode) else {
             throw RedisError(
@@ -304,7 +303,7 @@ extension StateServer {
 
     /// Runs a command that was admitted.
     mutating func call(_ command: RedisCommand) {
-        // Mostly it is the same as before, and then no reference is counted.
+        // The command usually repeats, and skipping the assignment avoids reference counting.
         if keyspace.command !== command { keyspace.command = command }
         if current.lastCommand !== command { current.lastCommand = command }
         let start = tick

@@ -1,5 +1,5 @@
-// BGSAVE and its relatives (rdb.c). What is written is in the log as `fsync` says, whoever asks for it; a
-// snapshot stands for the log so far, and makes it shorter.
+// BGSAVE and its relatives (rdb.c). Writes reach the log according to `fsync`, regardless of these commands; a snapshot stands
+// for the log so far, and makes it shorter.
 
 import Primitives
 
@@ -13,7 +13,7 @@ extension StateServer {
         keyspace.reply.simple("Background saving started")
     }
 
-    /// A snapshot takes the log's place: that is what it is for.
+    /// Rewrites the log by taking a snapshot, which replaces it.
     mutating func rewriteLog() throws(RedisError) {
         try beginSnapshot()
         keyspace.reply.simple("Background append only file rewriting started")
@@ -30,7 +30,7 @@ extension StateServer {
                 + "snapshot")
     }
 
-    /// Where none was made, the start, as Redis has it.
+    /// Without a snapshot, replies with the start time, as Redis does.
     mutating func lastSave() {
         keyspace.reply.integer((hooks.lastSnapshot() ?? started.wall).milliseconds / 1000)
     }

@@ -105,7 +105,7 @@ extension StateServer {
         keyspace.mayWait = mayWait
         keyspace.isInScript = false
         keyspace.reply.version = version
-        // SELECT in a script is the script's.
+        // SELECT in a script affects only that script.
         keyspace.selected = database
         current.database = database
         keyspace.reply.bytes.append(contentsOf: reply)
@@ -142,7 +142,7 @@ extension StateServer {
             changesBefore: keyspace.changes)
     }
 
-    /// One command of a script; its reply is the script's, not the client's.
+    /// Runs a command for a script. The reply goes to the script, not to the client.
     private mutating func callFromScript(
         _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: ScriptRun
     ) -> [UInt8] {
@@ -202,7 +202,7 @@ extension StateServer {
         if scriptRun.isReadOnly, !command.flags.isDisjoint(with: [.write, .mayReplicate]) {
             throw RedisError("Write commands are not allowed from read-only scripts.")
         }
-        // What has written already isn't stopped half-way.
+        // A script that has written already isn't stopped half-way.
         guard keyspace.changes == scriptRun.changesBefore else { return }
         if let writeRefusal, command.flags.contains(.write) { throw RedisError(coded: writeRefusal) }
         if scriptRun.isShortOfMemory, command.flags.contains(.denyoom) { throw .noMemory }

@@ -2,7 +2,7 @@
 
 import Primitives
 
-/// What a client is to be told of changed keys.
+/// A pending notice to a client that keys have changed.
 struct Invalidation {
     let client: ClientID
     /// nil: all.
@@ -63,7 +63,7 @@ extension StateServer {
         return (options, optsIn && optsOut)
     }
 
-    /// What can't be together, or can't follow upon what the client has said before.
+    /// Refuses options that conflict with each other, or with the client's earlier ones.
     private func checkTracking(_ wanted: (TrackingOptions, hasBoth: Bool)) throws(RedisError) {
         let options = wanted.0
         let old = current.tracking
@@ -179,8 +179,8 @@ extension StateServer {
 
     // MARK: What a command did
 
-    /// A command has run: of a transaction and a script each one. Who had read what it changed will be told; what it
-    /// read is remembered.
+    /// Runs after each command, also within transactions and scripts. Queues notices for the keys that it changed, and remembers
+    /// the keys that it read.
     mutating func track(_ command: RedisCommand) {
         settleTouched(by: current)
         guard let options = current.tracking, options.remembersReads, command.flags.contains(.readonly),
@@ -229,7 +229,7 @@ extension StateServer {
         return KeySpec.all(command.specs).flatMap { $0.positions(in: arguments) ?? [] }.map { arguments[$0] }
     }
 
-    /// - Parameter client: whose command it was; nil: nobody's here.
+    /// - Parameter client: the client whose command changed the keys; nil if no local client did.
     private mutating func settleTouched(by client: StateClient?) {
         if keyspace.isEmptied {
             keyspace.isEmptied = false
@@ -251,7 +251,7 @@ extension StateServer {
         }
     }
 
-    /// Those in broadcasting mode get all keys of a command in one message for each prefix, as in Redis.
+    /// Clients in broadcasting mode get all keys of a command in one message for each prefix, as in Redis.
     private mutating func tell(_ id: ClientID, of key: ByteString) {
         if let options = clients[id]?.tracking, options.isBroadcast {
             let prefix = options.prefixes.first { key.starts(with: $0.bytes) } ?? .empty
@@ -264,7 +264,7 @@ extension StateServer {
         invalidations.append(Invalidation(client: id, keys: [key]))
     }
 
-    /// A request is answered, so that what it is followed by may be sent.
+    /// Sends the invalidations that had to wait for a request's reply.
     mutating func finishTracking(_ client: StateClient) {
         tellTrackers()
         // CLIENT CACHING is for the next request, which a strong state may only have postponed.
@@ -274,8 +274,8 @@ extension StateServer {
         client.tracking?.isCachingNew = false
     }
 
-    /// Sends what is known by now. What changed since the last command is nobody's here: it expired, or it was
-    /// given to one who waited, or another replica changed it.
+    /// Sends the pending invalidations. Changes since the last command belong to no local client: they come from expiry, from
+    /// serving a blocked client, or from another replica.
     mutating func tellTrackers() {
         settleTouched(by: nil)
         guard !invalidations.isEmpty else { return }
@@ -301,7 +301,7 @@ extension StateServer {
             target = other
         }
         let isRESP3 = target.version == 3
-        // RESP2 has no message of its own for this: it comes to one who subscribes, from another connection.
+        // RESP2 has no invalidation message, so it must be redirected to a subscribed connection.
         guard isRESP3 || options.redirection != nil && target.subscriptions > 0 else { return }
         push(to: target) { reply in
             reply.push(isRESP3 ? 2 : 3)
@@ -325,10 +325,10 @@ extension StateClient {
 extension Limits {
     /// Keys that clients are told of when they change; beyond them the oldest leave, as if they had changed.
     static let trackedKeysMaximum = 1_000_000
-    /// The same, as a part of `memory`, and what a key takes beside its name.
+    /// The same limit as a fraction of `memory`, and a key's overhead.
     static let trackedKeysPart = 8
     static let trackedKeyBytes = 96
-    /// Where there is no `memory`.
+    /// The limit if `memory` isn't set.
     static let trackedBytesMaximum = 256 << 20
     static let trackedPrefixesMaximum = 4_096
     /// Changed keys of one command that are told by name.

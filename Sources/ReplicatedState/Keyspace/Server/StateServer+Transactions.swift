@@ -100,13 +100,13 @@ extension StateServer {
         client.watched = []
     }
 
-    /// Tells those whose watched keys have changed.
+    /// Marks the clients whose watched keys have changed.
     mutating func disturb() {
         for id in keyspace.disturbed { clients[id]?.isDisturbed = true }
         keyspace.disturbed.removeAll(keepingCapacity: true)
     }
 
-    /// A watched key whose time has come since, and that nobody has met yet.
+    /// Whether a watched key has expired since WATCH without being removed yet.
     private func hasExpiredWatch(_ client: StateClient) -> Bool {
         client.watched.contains { database, key in
             guard let item = keyspace.databases[database].items[key], item.expiry != Keyspace.Item.never,
@@ -119,7 +119,7 @@ extension StateServer {
 }
 
 extension Keyspace {
-    /// The key is there, and its time has come.
+    /// Whether the key is still stored, but has expired.
     func hasExpired(_ key: ByteString) -> Bool {
         guard let item = databases[selected].items[key] else { return false }
         return item.expiry != Item.never && ends > item.expiry

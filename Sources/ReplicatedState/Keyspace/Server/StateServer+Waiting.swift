@@ -3,7 +3,7 @@
 import Primitives
 
 extension StateServer {
-    /// The command that ran waits: its client is put at the end of the line of each key.
+    /// Blocks the current command's client, at the end of each key's queue.
     mutating func block() {
         guard let wait = keyspace.wait else { return }
         keyspace.wait = nil
@@ -24,12 +24,12 @@ extension StateServer {
         }
     }
 
-    /// Takes a client out of the lines that it stands in.
+    /// Removes a client from the queues that it waits in.
     mutating func unblock(_ client: StateClient) {
         guard let blocked = client.blocked else { return }
         leaveLines(client)
         if case .ask = blocked.wait.purpose {
-            // It was answered otherwise.
+            // The blocked request was answered in another way.
             if !client.postponed.isEmpty { client.postponed.removeFirst() }
             client.waitDeadline = nil
         }
@@ -51,7 +51,7 @@ extension StateServer {
         }
     }
 
-    /// The time of one who waits is over.
+    /// Handles a blocked client's timeout.
     mutating func giveUp(_ client: StateClient) {
         guard client.blocked != nil else { return }
         enter(client)
@@ -59,8 +59,8 @@ extension StateServer {
         unblock(client)
     }
 
-    /// Gives elements to those who wait for them, the longest waiting first. What one of them makes ready
-    /// (BLMOVE) is given on in the next round.
+    /// Serves blocked clients, the longest waiting first. Keys that one of them makes ready (BLMOVE) are served in the next
+    /// round.
     mutating func serveReady() {
         let origin = current
         while !keyspace.ready.isEmpty {

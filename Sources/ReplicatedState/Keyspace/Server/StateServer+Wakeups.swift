@@ -12,7 +12,7 @@ struct Wakeups {
     struct Woken {
         let database: Int
         let keys: [ByteString]
-        /// That of XREADGROUP.
+        /// The consumer group of XREADGROUP.
         let group: ByteString?
     }
 
@@ -24,7 +24,7 @@ struct Wakeups {
         var moves = 16
     }
 
-    /// The clients whose second request is on its way, and what they waited for. Never walked in its own order.
+    /// The clients whose second request is on its way, and what they waited for. Never iterated in dictionary order.
     var woken: [ClientID: Woken] = [:]
     var held: [Held] = []
 }
@@ -41,7 +41,7 @@ extension StateServer {
         return stream.due(for: found, atMost: most).count
     }
 
-    /// What the client waits for is there, or was a moment ago.
+    /// Repeats a blocked client's request, since the awaited element exists, or did a moment ago.
     mutating func askAgain(_ client: StateClient) {
         guard let blocked = client.blocked, case .ask(_, let group) = blocked.wait.purpose else { return }
         wakeups.woken[client.id] = Wakeups.Woken(
@@ -89,7 +89,7 @@ extension StateServer {
         if let woken = wakeups.woken.removeValue(forKey: id) { pass(woken, of: id, to: []) }
     }
 
-    /// What a woken client has left goes to the next in line, and answers that waited for it leave.
+    /// Passes the elements that a woken client has left to the next in line, and releases the answers that waited for it.
     private mutating func pass(_ woken: Wakeups.Woken, of id: ClientID, to next: [ClientID]) {
         for key in woken.keys { keyspace.ready.append((woken.database, key)) }
         serveReady()

@@ -27,16 +27,16 @@ import Primitives
 package struct StateServer {
     package var keyspace: Keyspace
     package var configuration: StateConfiguration
-    /// What the workload's config gives, beyond which no client may set `maxmemory`; 0: any number. In bytes.
+    /// The bytes that the workload's config grants; no client may set `maxmemory` higher. 0: no limit.
     let memoryGranted: Int
     package var scripts: ScriptCache
     let table = CommandTable.standard
     /// The last command that was looked up, and the word that it was looked up by.
     var called: (word: ByteString, command: RedisCommand)
 
-    /// Never walked in its own order, which isn't the same twice.
+    /// Never iterated in dictionary order, which varies between runs.
     var clients: [ClientID: StateClient] = [:]
-    /// Whose requests run.
+    /// The client whose requests are running.
     var current: StateClient
     /// The parser of the connection whose requests run.
     var parser = RequestParser()
@@ -49,13 +49,13 @@ package struct StateServer {
     var channels: HashTable<[ClientID]>
     var patterns: HashTable<[ClientID]>
 
-    /// Who is told of changed keys, and what is still to be said.
+    /// The clients that are notified of changed keys, and the pending notices.
     var tracking: TrackingTable
     var invalidations: [Invalidation] = []
-    /// Where in it those in broadcasting mode stand, by their prefixes.
+    /// The indices of broadcasting clients' pending notices, by prefix.
     var broadcasts: [ClientID: [ByteString: Int]] = [:]
 
-    /// When those who wait for a key give up.
+    /// The timeouts of blocked clients.
     var timeouts = TimerQueue<ClientID, MonotonicTime>()
     /// Connections with output, in the order in which they got it.
     var listed: [ClientID] = []
@@ -77,7 +77,7 @@ package struct StateServer {
     var isDeciding = false
     /// Clients whose requests the owner is to take.
     var askers: [ClientID] = []
-    /// Whose requests the leader runs for other replicas, and what it would wait for.
+    /// The stand-in client under which the leader runs other replicas' requests, and what it would wait for.
     let guest: StateClient
     var guestWait: Wait?
     var wakeups = Wakeups()
@@ -88,7 +88,7 @@ package struct StateServer {
     let administration = Administration()
     /// There are users, monitors or a pause.
     var isGuarded = false
-    /// The clock at the end of the last command, and the nanoseconds from which on a command isn't only counted.
+    /// The clock at the end of the last command, and the nanoseconds from which a command is examined as well as counted.
     var tick: UInt64 = 0
     var observedDuration = UInt64.max
     /// When a pause ends, or idle connections are looked for.
@@ -96,14 +96,14 @@ package struct StateServer {
 
     var expiresActively = true
     var statistics = ServerStatistics()
-    /// Conditional commands that were told of under `conditional: warn`, and those that are to be.
+    /// Conditional commands already reported under `conditional: warn`, and those still to report.
     var warned: Set<String> = []
     var warnings: [String] = []
     /// For the log.
     var notices: [String] = []
     var nextNotice = MonotonicTime(nanoseconds: 0)
     var hooks = StateHooks()
-    /// What every command that writes is answered, with its code, while what it changed couldn't be kept.
+    /// The error, with its code, that every write gets while changes can't be stored.
     package var writeRefusal: String?
 
     package init(configuration: StateConfiguration, seed: UInt64, now: Now) {
@@ -204,7 +204,7 @@ package struct StateServer {
         }
     }
 
-    /// Does what time has made due, and what was left undone.
+    /// Runs due timers and unfinished work.
     package mutating func advance(to now: Now) {
         setTime(now)
         if !keyspace.catalog.changed.isEmpty { readCatalog() }
@@ -271,7 +271,7 @@ package struct StateServer {
         if !isPaused { woken.append(id) }
     }
 
-    /// What changed since the last call, in order.
+    /// Takes the mutations since the last call, in order.
     package mutating func takeMutations() -> [Mutation] {
         var taken: [Mutation] = []
         keyspace.swapMutations(&taken)
@@ -298,7 +298,7 @@ package struct StateServer {
     /// A turn whose changes are to be taken before the next request runs.
     var isTurnFull: Bool { isHeld || keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum }
 
-    /// Changes that were decided elsewhere. They wake who waits for them, and disturb who watches.
+    /// Applies changes that were made elsewhere. They wake blocked clients, and invalidate watches.
     package mutating func apply(_ mutations: [Mutation], now: Now) {
         setTime(now)
         keyspace.apply(mutations)
@@ -318,7 +318,7 @@ package struct StateHooks {
     package var acknowledgedReplicas: () -> Int = { 0 }
     /// The replicas of this state, sorted by name; nil: it has none.
     package var replicas: (() -> [ReplicaDescription])?
-    /// A replica won't come back, by the hash of its name: why that can't be said of it, or nil.
+    /// Declares a replica permanently gone, by the hash of its name. Returns the reason for a refusal, or nil.
     package var forget: ((UInt64) -> String?)?
     /// Begins a snapshot of the log; nil: nothing is kept on a disk.
     package var beginSnapshot: (() -> Void)?

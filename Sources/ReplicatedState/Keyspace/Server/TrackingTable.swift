@@ -10,7 +10,7 @@
 
 import Primitives
 
-/// What CLIENT TRACKING has been told by a client.
+/// A client's CLIENT TRACKING options.
 struct TrackingOptions {
     enum Choice {
         /// All that is read is remembered.
@@ -25,15 +25,15 @@ struct TrackingOptions {
     var isBroadcast = false
     /// The client isn't told of what it changes itself.
     var skipsOwn = false
-    /// Who is told in its place.
+    /// The client that receives the invalidations instead.
     var redirection: ClientID?
-    /// That one is gone.
+    /// The target of the redirection is gone.
     var isBroken = false
     /// In broadcasting mode; an empty one stands for all keys.
     var prefixes: [ByteString] = []
     /// CLIENT CACHING, of the next command or transaction.
     var caching: Bool?
-    /// It was said by the command that runs.
+    /// The current command has set `caching`.
     var isCachingNew = false
 
     var remembersReads: Bool {
@@ -49,11 +49,11 @@ struct TrackingTable {
     /// Sorted, so that they are told in the same order each time.
     private var readers: HashTable<[ClientID]>
     private var prefixes: HashTable<[ClientID]>
-    /// How many prefixes are so long, by their length.
+    /// The number of prefixes of each length.
     private var lengths: [Int] = []
-    /// Those that track, in the order in which they began.
+    /// The clients that track, in the order in which they began.
     private(set) var clients: [ClientID] = []
-    /// Places in `readers`' lists.
+    /// The total length of the lists in `readers`.
     private(set) var itemCount = 0
     private var next = 0
     private let bytesMaximum: Int
@@ -78,7 +78,7 @@ struct TrackingTable {
         }
     }
 
-    /// What was read by it stays, until the key changes or nobody tracks any more.
+    /// The keys that the client has read stay in the table until they change or no client tracks any more.
     mutating func remove(_ client: ClientID, prefixes removed: [ByteString]) {
         clients.removeAll { $0 == client }
         for prefix in removed {
@@ -118,7 +118,7 @@ struct TrackingTable {
         itemCount = 0
     }
 
-    /// Those who want to know of all keys that begin as this one.
+    /// The broadcasting clients with a prefix that matches this key.
     func listeners(to key: ByteString) -> [ClientID] {
         var found: [ClientID] = []
         for length in lengths.indices where lengths[length] > 0 && length <= key.count {
@@ -127,7 +127,7 @@ struct TrackingTable {
         return found
     }
 
-    /// A key that has to go, since there are too many; they go round.
+    /// A key to evict if there are too many, chosen round-robin.
     mutating func overflow(keys most: Int) -> ByteString? {
         let bytes = readers.keyBytes + readers.count * Limits.trackedKeyBytes + itemCount * 8
         guard most > 0 && readers.count > most || bytes > bytesMaximum, !readers.isEmpty else {
@@ -139,7 +139,7 @@ struct TrackingTable {
 }
 
 extension [ClientID] {
-    /// The first place from which on `isBehind` holds.
+    /// The first index at which `isBehind` holds.
     fileprivate func partitioningIndex(_ isBehind: (ClientID) -> Bool) -> Int {
         var low = 0
         var high = count
@@ -154,12 +154,12 @@ extension [ClientID] {
 /// A key that changed, while somebody tracks.
 struct TouchedKey {
     let key: ByteString
-    /// Its time had come: that is nobody's doing.
+    /// The key expired, so no client caused the change.
     var hasExpired = false
 }
 
 extension Keyspace {
-    /// Notes a key for those who track. Too many are as good as all.
+    /// Notes a changed key for tracking clients. Too many keys count as a change of all.
     mutating func touch(_ key: ByteString) {
         if isEmptied || touched.last?.key == key { return }
         guard touched.count < Limits.touchedKeysMaximum else {

@@ -35,7 +35,7 @@ struct CommandTable: Sendable {
         return Int((hash ^ hash >> 15) & 1023)
     }
 
-    /// The place of the command of this name, in whatever case.
+    /// The index of the command of this name, in whatever case.
     func index(of name: ByteString) -> Int? {
         guard name.count <= 32 else { return nil }
         let name = name.bytes

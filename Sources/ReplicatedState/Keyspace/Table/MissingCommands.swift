@@ -1,4 +1,4 @@
-/// Commands of Redis 7.0 that there are not, by their group: a call of one is answered with an error.
+/// The unsupported commands of Redis 7.0, by group. Calling one returns an error.
 enum MissingCommands {
     /// - Parameter name: `shutdown`, or `script|debug`.
     static func includes(_ name: String) -> Bool {

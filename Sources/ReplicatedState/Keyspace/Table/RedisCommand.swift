@@ -1,4 +1,4 @@
-/// One command, as COMMAND tells of it and as it is run: a row of the one table.
+/// A row of the command table: a command's description for COMMAND, and its implementation.
 final class RedisCommand: Sendable {
     /// In small letters; a subcommand has its command's name before it: `config|get`.
     let name: String
@@ -20,7 +20,7 @@ final class RedisCommand: Sendable {
     let modes: Modes
     let run: Body
     let subcommands: [RedisCommand]
-    /// Its place in `CommandTable.numbered`. The table sets it, once, before anybody reads it.
+    /// The command's index in `CommandTable.numbered`. The table sets it, once, before anybody reads it.
     nonisolated(unsafe) var number = 0
 
     init(
@@ -50,21 +50,21 @@ final class RedisCommand: Sendable {
         case sortedSet = "sorted-set"
         case geo, hash, pubsub, transactions, connection
         case server, scripting, cluster, stream
-        /// No commands of Redis.
+        /// mesh's own commands, which Redis lacks.
         case mesh
     }
 
     enum Body: Sendable {
         /// A function of the keyspace alone.
         case data(@Sendable (inout Keyspace) throws(RedisError) -> Void)
-        /// One that knows of connections.
+        /// A function that needs the server's connections.
         case server(@Sendable (inout StateServer) throws(RedisError) -> Void)
-        /// It has subcommands and does nothing itself.
+        /// The command has subcommands and does nothing itself.
         case container
     }
 
-    /// Whether what it does depends on what it finds, in a way that two replicas may both find: under
-    /// `eventual` such a command is atomic on its own replica only.
+    /// Whether the command's effect depends on a condition that two replicas may both find true: under `eventual` such a command
+    /// is atomic on its own replica only.
     enum Condition: Sendable {
         case never, always
         /// With one of these words among its options.
@@ -75,7 +75,7 @@ final class RedisCommand: Sendable {
 
     struct Modes: OptionSet, Sendable {
         let rawValue: UInt8
-        /// One replica without others.
+        /// A single replica without peers.
         static let none = Modes(rawValue: 1)
         static let eventual = Modes(rawValue: 2)
         static let strong = Modes(rawValue: 4)
@@ -97,7 +97,7 @@ final class RedisCommand: Sendable {
         static let skipSlowlog = Flags(rawValue: 1 << 10)
         static let fast = Flags(rawValue: 1 << 11)
         static let noAuth = Flags(rawValue: 1 << 12)
-        /// What a read-only script may not call either. COMMAND doesn't tell it.
+        /// A read-only script may not call this command either. COMMAND doesn't show the flag.
         static let mayReplicate = Flags(rawValue: 1 << 13)
         static let noMandatoryKeys = Flags(rawValue: 1 << 14)
         static let protected = Flags(rawValue: 1 << 15)
@@ -105,8 +105,7 @@ final class RedisCommand: Sendable {
         static let noMulti = Flags(rawValue: 1 << 17)
         static let movableKeys = Flags(rawValue: 1 << 18)
         static let allowBusy = Flags(rawValue: 1 << 19)
-        // What a strong state needs to know, and COMMAND doesn't tell.
-        /// It may write, though it isn't said to.
+        // Flags for a strong state, which COMMAND doesn't show. The command may write, though it lacks the write flag.
         static let needsLeader = Flags(rawValue: 1 << 28)
         static let writesCatalog = Flags(rawValue: 1 << 29)
         static let readsCatalog = Flags(rawValue: 1 << 30)

@@ -1,4 +1,4 @@
-// Rows of the command table: mesh's own, so that redis-cli is the tool of who looks after a state.
+// Rows of the command table: mesh's own, so that operators can manage a state with redis-cli.
 
 extension CommandTable {
     static let mesh: [RedisCommand] = [

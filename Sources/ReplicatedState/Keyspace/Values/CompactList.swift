@@ -1,4 +1,4 @@
-// The strings in which Redis keeps small collections, read (listpack.c, ziplist.c, intset.c, lzf_d.c).
+// Readers of Redis's compact encodings of small collections (listpack.c, ziplist.c, intset.c, lzf_d.c).
 
 enum CompactList {
     typealias BadData = DumpPayload.BadData
@@ -32,7 +32,7 @@ enum CompactList {
         while position < bytes.count - 1 {
             let (element, width) = try listpackElement(bytes, position)
             elements.append(element)
-            // Its length once more, so that it can be read backwards: 7 bits a byte.
+            // The element's length once more, so that it can be read backwards: 7 bits a byte.
             position += width + lengthWidth(width)
         }
         let count = try number(bytes, 4, 2)

@@ -1,4 +1,4 @@
-// What DUMP answers and RESTORE takes: one value in the format of Redis's RDB files, version 10 (rdb.c).
+// The payload of DUMP and RESTORE: one value in the format of Redis's RDB files, version 10 (rdb.c).
 //
 // Theory of operation
 //
@@ -7,8 +7,8 @@
 //   without compression. What is read is all that Redis 4 to 7.0 writes but modules: compressed
 //   strings, and small collections as a ziplist, a listpack or an intset, which is one string.
 //
-//   A payload is a client's: each length is held against the bytes that are left, and nothing is reserved for
-//   what is only announced.
+//   A payload is untrusted: each length is checked against the remaining bytes, and no memory is reserved for data that is only
+//   announced.
 
 import Primitives
 
@@ -170,7 +170,7 @@ enum DumpPayload {
         return stride(from: 0, to: all.count, by: 2).map { (all[$0], all[$0 + 1]) }
     }
 
-    /// Of a collection, one after the other; there is at least one.
+    /// Reads a collection's elements in order; there is at least one.
     private static func elements(_ kind: Kind, _ reader: inout DumpReader) throws(BadData) -> [ByteString] {
         var all: [ByteString] = []
         switch kind {
@@ -227,7 +227,7 @@ struct DumpWriter {
         }
     }
 
-    /// Numbers of 32 bits as such.
+    /// Writes a string; one that spells a 32-bit number is encoded as an integer.
     mutating func string(_ string: ByteString) {
         if string.count <= 11, let number = string.integer {
             if let byte = Int8(exactly: number) {
@@ -295,7 +295,7 @@ struct DumpReader {
         return number
     }
 
-    /// How many there are, each of which takes a byte at least.
+    /// Reads a count of items, each of which takes at least a byte.
     mutating func count() throws(DumpPayload.BadData) -> Int {
         let number = try number()
         guard number <= UInt64(bytes.count - position) else { throw DumpPayload.BadData() }

@@ -11,7 +11,7 @@
 //   its own; they are right to about the last bit, which no answer's four decimals show.
 
 struct Geohash: Equatable {
-    /// The first is in the bit above that of the second.
+    /// When interleaved, each longitude bit is above its latitude bit.
     private(set) var longitudeBits: UInt32
     private(set) var latitudeBits: UInt32
 
@@ -23,7 +23,7 @@ struct Geohash: Equatable {
         var longitude: Double
         var latitude: Double
 
-        /// nil: out of what can be told.
+        /// Nil if the coordinates are out of range.
         init?(_ longitude: Double, _ latitude: Double) {
             guard abs(longitude) <= Geohash.longitudeMaximum, abs(latitude) <= Geohash.latitudeMaximum
             else { return nil }
@@ -41,7 +41,7 @@ struct Geohash: Equatable {
     }
 
     init(score: Double) {
-        // Whatever score somebody has given, as x86-64 makes an unsigned integer of it.
+        // Converts an arbitrary score to an unsigned integer as x86-64 does.
         let number =
             score < 0
             ? UInt64(bitPattern: score >= -0x1p63 ? Int64(score) : .min) : score < 0x1p64 ? UInt64(score) : 0
@@ -107,7 +107,7 @@ extension Geohash.Coordinates {
         Self.earthRadius * abs(Self.radians(other.latitude) - Self.radians(latitude))
     }
 
-    /// The distance of what lies in a shape around this place; nil: it doesn't.
+    /// The distance to `other` if it lies within the shape around this point; otherwise nil.
     func distance(to other: Self, within shape: GeoShape) -> Double? {
         switch shape {
         case .circle(let radius):
@@ -120,8 +120,7 @@ extension Geohash.Coordinates {
         }
     }
 
-    /// Ranges of scores among which everything in the shape is: that of this place first, as Redis looks, then in
-    /// order.
+    /// Score ranges that cover the shape: this point's range first, as in Redis, then the others in order.
     func ranges(of shape: GeoShape) -> [Range<UInt64>] {
         let (width, height) = shape.size
         let tall = height / 2 / Self.earthRadius * (180 / Double.pi) + 1e-5
@@ -196,13 +195,13 @@ enum GeoShape {
     }
 }
 
-/// What C's library has, of the angles that occur here.
+/// Replacements for the C library's functions, for the angles that occur here.
 enum Trigonometry {
-    /// Of -2π ... 2π.
+    /// For angles in -2π ... 2π.
     static func sine(_ angle: Double) -> Double { value(angle, quarters: 0) }
     static func cosine(_ angle: Double) -> Double { value(angle, quarters: 1) }
 
-    /// The sine of the angle and so many quarters more.
+    /// The sine of the angle plus this many quarter turns.
     private static func value(_ angle: Double, quarters: Int) -> Double {
         let turns = (angle / (Double.pi / 2)).rounded()
         // π/2 in two parts, so that nothing is lost near its multiples.
@@ -216,7 +215,7 @@ enum Trigonometry {
         }
     }
 
-    /// Taylor's: the sine from the first power on, the cosine from the zeroth, of at most π/4.
+    /// The Taylor series for angles up to π/4: the sine starts at the first power, the cosine at the zeroth.
     private static func series(_ x: Double, first: Int) -> Double {
         var sum = 0.0
         for power in stride(from: first + 18, through: first + 2, by: -2) {
@@ -226,7 +225,7 @@ enum Trigonometry {
         return first == 1 ? x - x * sum : 1 - sum
     }
 
-    /// Of 0 ... 1.
+    /// For values in 0 ... 1.
     static func arcsine(_ sine: Double) -> Double {
         guard sine <= 0.5 else {
             return Double.pi / 2 - 2 * arcsine(((1 - min(sine, 1)) / 2).squareRoot())

@@ -7,7 +7,7 @@
 //   merges groups as it merges entries, and knows nothing of them. A group is a function of its records, whatever their
 //   order; see `StreamGroup`.
 
-/// One fact of a consumer group; nil removes it.
+/// A single fact about a consumer group; nil removes it.
 enum GroupRecord {
     /// The group delivers what lies behind this id, and had read so many entries by then.
     case start(EntryID, read: Int64?)
@@ -96,7 +96,7 @@ enum GroupRecord {
 }
 
 extension Mutation {
-    /// It changes a consumer group, and nothing of what WATCH watches.
+    /// Whether the mutation changes a consumer group, which WATCH ignores.
     var isOfConsumerGroup: Bool {
         switch self {
         case .setEntry(_, let name, _), .removeEntry(_, let name): GroupRecord.isName(name)

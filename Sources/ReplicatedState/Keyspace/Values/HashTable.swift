@@ -91,7 +91,7 @@ struct HashTable<Value> {
         set { if let newValue { set(key, newValue) } else { remove(key) } }
     }
 
-    /// Every entry. Their order is that of no key, and depends on what was done to the table.
+    /// Every entry. They are unsorted, and their order depends on the table's history.
     var entries: FlattenSequence<ContiguousArray<ContiguousArray<Entry>>> { pages.joined() }
     var keys: [ByteString] { entries.map(\.key) }
 
@@ -106,7 +106,7 @@ struct HashTable<Value> {
         let hash = hash(key)
         if index & Self.pageMask == 0 {
             pages.append([])
-            // From the second page on pages are filled, and so made whole at once.
+            // Pages after the first will fill up, so allocate them whole.
             if index > 0 { pages[pages.count - 1].reserveCapacity(Self.pageMask + 1) }
         }
         var next: Int32 = -1

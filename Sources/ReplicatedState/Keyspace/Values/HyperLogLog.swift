@@ -1,4 +1,4 @@
-// How many different elements there were, about: HyperLogLog, as Redis keeps it in a string.
+// An estimate of the number of distinct elements: HyperLogLog, as Redis keeps it in a string.
 //
 // Theory of operation
 //
@@ -18,7 +18,7 @@ struct HyperLogLog {
     static let registers = 16_384
     private static let headerBytes = 16
     private static let denseBytes = headerBytes + registers * 6 / 8
-    /// Of the hash beyond the register's number.
+    /// The hash's bits that remain after the register's number.
     private static let rankBits = 50
 
     private(set) var bytes: [UInt8]
@@ -28,7 +28,7 @@ struct HyperLogLog {
     /// No element: sparse, one run.
     init() { bytes = Array("HYLL".utf8) + [1] + [UInt8](repeating: 0, count: 11) + [0x7F, 0xFF] }
 
-    /// nil: the string is none.
+    /// Nil if the string isn't a HyperLogLog.
     init?(_ string: ByteString) {
         bytes = string.bytes
         guard bytes.count >= HyperLogLog.headerBytes, bytes.starts(with: Array("HYLL".utf8)), bytes[4] <= 1,
@@ -38,7 +38,7 @@ struct HyperLogLog {
 
     var isDense: Bool { bytes[4] == 0 }
 
-    /// The count that stands in the header, if it is of these registers.
+    /// The cached count in the header, if it is valid.
     var rememberedCount: UInt64? {
         guard bytes[15] & 0x80 == 0 else { return nil }
         return (8..<16).reversed().reduce(0) { $0 << 8 | UInt64(bytes[$1]) }
@@ -141,7 +141,7 @@ struct HyperLogLog {
                 spelled += Run(value: value, count: 1).bytes + Run(value: run.value, count: after).bytes
                 let growth = spelled.count - run.width
                 if growth > 0, bytes.count + growth > maximum { return nil }
-                // Of a run that was cut off, what is written in its place is, too.
+                // The replacement of a truncated run is truncated too.
                 let isCut = position + run.width > bytes.count
                 bytes.replaceSubrange(position..<min(position + run.width, bytes.count), with: spelled)
                 if isCut { bytes.removeLast() }

@@ -63,7 +63,7 @@ struct ScoreTree: Sendable {
         }
     }
 
-    /// How many stand before the first for which `isBefore` is false. `isBefore` is true up to some point.
+    /// The number of members before the first for which `isBefore` is false. `isBefore` is true up to some point.
     func countBefore(where isBefore: (Double, ByteString) -> Bool) -> Int {
         var rank = 0
         var node = Int(root)

@@ -72,8 +72,7 @@ struct SeededHash: Sendable {
     }
 }
 
-/// SplitMix64: chance that is the same for the same seed, so that a command's outcome is a function of its
-/// input.
+/// SplitMix64: random numbers that are the same for the same seed, so that a command's outcome is a function of its input.
 package struct CommandRandom: Sendable {
     var state: UInt64
 

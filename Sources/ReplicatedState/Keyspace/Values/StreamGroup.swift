@@ -28,7 +28,7 @@ final class StreamGroup {
         /// Milliseconds since 1970.
         var time: Int64
         var count: Int64
-        /// Of the entry; 0: the start alone says whether it is due.
+        /// The entry's fingerprint; 0: the start alone says whether it is due.
         var fingerprint: UInt64
     }
 
@@ -159,7 +159,7 @@ struct EntryIDs {
 
     subscript(index: Int) -> EntryID { EntryID(tree[index].member) ?? .least }
 
-    /// Where those from `start` to `end` stand.
+    /// The indices of the ids from `start` to `end`.
     func positions(from start: EntryID, through end: EntryID = .greatest) -> Range<Int> {
         let first = position(of: start)
         return first..<max(end.next.map(position) ?? count, first)
@@ -174,7 +174,7 @@ struct EntryIDs {
 // MARK: - Groups and entries together
 
 extension StreamObject {
-    /// The places of the group's first due entries.
+    /// The indices of the group's first due entries.
     func due(for group: StreamGroup, atMost most: Int) -> [Int] {
         guard let behind = group.start.next else { return [] }
         var found: [Int] = []

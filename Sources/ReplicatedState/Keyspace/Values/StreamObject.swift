@@ -58,7 +58,7 @@ final class StreamObject {
 
         fileprivate var footprint: Int { words.reduce(64) { $0 &+ $1.count &+ 32 } }
 
-        /// Of its words, the same in every release; never 0.
+        /// A hash of the entry's words, the same in every release; never 0.
         var fingerprint: UInt64 {
             var hash = StableHash()
             for word in words { hash.combine(word) }
@@ -67,17 +67,17 @@ final class StreamObject {
     }
 
     private var entries: ContiguousArray<Entry> = []
-    /// Where the first entry stands: trimming takes from the front, and what it took goes later, many at once.
+    /// The index of the first entry. Trimming advances it, and the trimmed entries are freed later in bulk.
     private var start = 0
     /// No later entry has an id as low as this.
     private(set) var last = EntryID.least
-    /// The last id as it was said, apart from the entries'.
+    /// The last id that was set explicitly, independent of the entries.
     private var said = EntryID.least
     private(set) var footprint = 0
     /// How many entries were deleted or trimmed, and the highest id that XDEL took. XADD changes neither.
     var removed: Int64 = 0
     var highestDeleted = EntryID.least
-    /// By their names; also those of which only records without a start are left.
+    /// The groups by name, including those that only have leftover records and no start.
     private(set) var groups: [ByteString: StreamGroup] = [:]
 
     init() {}
@@ -98,7 +98,7 @@ final class StreamObject {
 
     subscript(index: Int) -> Entry { entries[start + index] }
 
-    /// The place of the first entry whose id is not below this one.
+    /// The index of the first entry whose id is not below this one.
     func position(of id: EntryID) -> Int {
         var low = start
         var high = entries.count
@@ -159,8 +159,8 @@ final class StreamObject {
         settleLast()
     }
 
-    /// The last id is what was said last or the last entry's, and nothing that only was there once: that depends on
-    /// the order in which replicas heard of it.
+    /// Recomputes the last id from the explicit one and the last entry. Removed entries don't count, since that would depend on
+    /// the order in which replicas received them.
     func settleLast() { last = count > 0 ? max(said, self[count - 1].id) : said }
 
     // MARK: Consumer groups
@@ -201,7 +201,7 @@ final class StreamObject {
         removed = (try? reader.signed()) ?? 0
     }
 
-    /// The mutations that make all of it but its entries.
+    /// The mutations that recreate the stream, except for its entries.
     func beyondEntries(of key: ByteString) -> [Mutation] {
         var all: [Mutation] = [.setEntry(key, id: EntryID.least.bytes, last.bytes)]
         if removed != 0 || highestDeleted != .least { all.append(removals(of: key)) }
@@ -218,7 +218,7 @@ enum StreamWords {
         return ByteString(writer.bytes)
     }
 
-    /// nil of what `packed` never makes.
+    /// Nil for bytes that `packed` can't have produced.
     static func unpacked(_ value: ByteString) -> [ByteString]? {
         var reader = CompactReader(value.bytes)
         var words: [ByteString] = []

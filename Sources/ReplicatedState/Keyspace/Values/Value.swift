@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a key holds. Collections are objects, so that a command changes them where they are.
+/// A key's value. Collections are objects, so that commands change them in place.
 enum Value {
     /// A string that is the decimal form of this number.
     case integer(Int64)
@@ -98,7 +98,7 @@ enum Value {
         }
     }
 
-    /// How many there are for those who wait for one.
+    /// The number of elements available to blocked clients.
     var elements: Int {
         switch self {
         case .integer, .text, .raw, .hash, .set: 0
@@ -268,7 +268,7 @@ final class SortedObject {
 
     func score(of member: ByteString) -> Double? { table[member] }
 
-    /// A zero below zero stays one only in a set that isn't a listpack, as in Redis.
+    /// Negative zero is preserved only in a set that isn't a listpack, as in Redis.
     ///
     /// - Returns: Whether the member is new.
     @discardableResult
@@ -315,7 +315,7 @@ final class SortedObject {
     func step() { table.step(16) }
 }
 
-/// What CONFIG SET can change of how values are kept and bounded.
+/// The settings of value encodings and limits that CONFIG SET can change.
 package struct KeyspaceSettings: Sendable {
     var hashListpackEntries = 512
     var hashListpackValue = 64
@@ -331,13 +331,13 @@ package struct KeyspaceSettings: Sendable {
     var stringBytesMaximum = Limits.stateBulkBytesMaximum
     /// All arguments of one request, in bytes.
     var requestBytesMaximum = Limits.stateRequestBytesMaximum
-    /// What happens to keys and is published.
+    /// The classes of keyspace events that are published.
     var events: KeyEventClasses = []
 
-    /// What ids that are made of the time end with: a number of this replica's own below the step; 0: it has no
-    /// others, and counts by one.
+    /// This replica's own number, below the step, with which generated stream ids end. 0: there are no other replicas, and ids
+    /// count by one.
     package var streamSequence: UInt64 = 0
-    /// So far apart lie the numbers that one replica gives within a millisecond.
+    /// The distance between the sequence numbers that one replica generates within a millisecond.
     package static let streamSequenceStep: UInt64 = 1 << 16
 
     /// Others change the same keys.
@@ -345,7 +345,7 @@ package struct KeyspaceSettings: Sendable {
 
     package init() {}
 
-    /// What can be replicated.
+    /// The default settings, limited to the sizes that can be replicated.
     package static var replicated: KeyspaceSettings {
         var settings = KeyspaceSettings()
         settings.stringBytesMaximum = Limits.replicatedStringBytesMaximum
