@@ -1,4 +1,4 @@
-// What a certificate says; docs/WIRE.md lists the fields.
+// The contents of a certificate; docs/WIRE.md lists the fields.
 
 import Primitives
 
@@ -30,7 +30,7 @@ package struct CertificateContents: Hashable, Sendable {
         /// SHA-256; of a script, the script's own.
         package var digest: [UInt8]
         package var attested: Attestation
-        /// What runs it, where it is a script.
+        /// The interpreter, if the executable is a script.
         package var interpreter: ScriptInterpreter?
 
         package init(digest: [UInt8], attested: Attestation, interpreter: ScriptInterpreter? = nil) {
@@ -181,7 +181,7 @@ extension CertificateContents {
         version = read.version
         unknown = read.unknown
         if let field = impossibleField { throw .invalid(field: field) }
-        // One encoding per value: an empty list that was written, for one, isn't ours.
+        // Each value has one encoding: an explicit empty list, for example, is refused.
         guard self.body() == body else { throw .invalid(field: "encoding") }
     }
 

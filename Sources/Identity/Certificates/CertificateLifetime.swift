@@ -35,7 +35,7 @@ package struct CertificateLifetime: Hashable, Sendable {
 
     package func isAlarming(at now: WallTime) -> Bool { now >= alarm }
 
-    /// What is left of it; zero once it is over.
+    /// The remaining lifetime; zero after its end.
     package func left(at now: WallTime) -> MonotonicTime.Duration { now.duration(until: end) }
 
     /// When to renew it. A clock that stands before its issue was set back: peers wouldn't take it, so it is

@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a sidecar proves itself with: made again at every renewal.
+/// The certificates and keys that prove a sidecar's identity; replaced at every renewal.
 package struct Credential: Sendable {
     package var certificate: Certificate
     /// From the leaf's issuer upward, without the root.

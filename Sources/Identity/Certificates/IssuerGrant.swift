@@ -1,5 +1,4 @@
-// What may come on the issuer's socket besides certificate requests: root's launcher says which other user
-// may be which workload.
+// Grants: root's launcher says on the issuer's socket which other user may run as which workload.
 
 import Primitives
 
@@ -8,8 +7,7 @@ import Primitives
 package struct IssuerGrant: Hashable, Sendable {
     package var userID: UInt32
     package var workload: WorkloadName
-    /// What the launcher is about to execute, as it hashed the very descriptor: root's word, which the
-    /// issuer passes on as its own.
+    /// The executable, hashed from the descriptor that root's launcher is about to execute. The issuer attests to it.
     package var executable: GrantedExecutable?
 
     package init(userID: UInt32, workload: WorkloadName, executable: GrantedExecutable? = nil) {

@@ -1,5 +1,5 @@
-// What a sidecar (or a node) asks its host's issuer, and the answer: over the issuer's unix socket, each
-// behind a length of 4 bytes, big-endian. The issuer knows the asker's uid from the socket.
+// Requests of a sidecar (or a node) to its host's issuer, and their answers: over the issuer's unix socket, each behind
+// a length of 4 bytes, big-endian. The issuer knows the asker's uid from the socket.
 
 import Primitives
 
@@ -36,7 +36,7 @@ package struct IssuerRequest: Hashable, Sendable {
     package var serves: Bool
     /// SHA-256.
     package var executableDigest: [UInt8]?
-    /// What runs it, where it is a script.
+    /// The interpreter, if the executable is a script.
     package var interpreter: ScriptInterpreter?
     package var labels: [String: String]
     /// The slot of the state directory that the asker holds locked; nil for a workload without state.
@@ -64,7 +64,7 @@ package struct IssuerRequest: Hashable, Sendable {
     }
 }
 
-/// What the issuer answers.
+/// The issuer's answer to a certificate request.
 package enum IssuerAnswer: Hashable, Sendable {
     case issued(IssuedCertificate)
     /// The reason, for the log and the launcher's message.

@@ -1,4 +1,4 @@
-// Who gets which certificate.
+// The issuer's rules for which process gets which certificate.
 //
 // Theory of operation
 //

@@ -2,7 +2,7 @@
 
 import Primitives
 
-/// What an issuer needs: the domain's bundle, its own key, and in a local domain the root's.
+/// An issuer's keys and certificates: the domain's bundle, its own key, and in a local domain the root's.
 package struct IssuerDomain: Sendable {
     package var bundle: TrustBundle
     package var discoveryKey: DiscoveryKey
@@ -66,7 +66,7 @@ extension IssuerDomain {
         return now < issuerCertificate.notBefore || now >= life.half
     }
 
-    /// What doesn't fit together, in words, with the file's role; nil where all does.
+    /// The part that doesn't match the others, and the problem in words; nil if all match.
     package var inconsistency: (part: Part, problem: String)? {
         guard issuerCertificate.kind == .issuer, issuerCertificate.trustDomain == bundle.trustDomain,
             bundle.roots.contains(where: { issuerCertificate.isSigned(by: $0.signingKey) })

@@ -29,12 +29,12 @@ package struct ManagerRoster: Hashable, Sendable {
 
     // MARK: What follows from it
 
-    /// One statement for each host that is a manager now.
+    /// A statement for each host that is a manager now.
     package var managers: [ManagerStatement] {
         ManagerRoster.firstOfEach(statements.filter { $0.admits && !isRemoved($0.subject) })
     }
 
-    /// One for each host that may take over.
+    /// A statement for each host that may take over.
     package var standbys: [ManagerStatement] {
         ManagerRoster.firstOfEach(
             statements.filter { $0.kind == .standby && !isRemoved($0.subject) && !isActive($0.subject) })

@@ -1,4 +1,4 @@
-// One signed change of a domain's managers: the hosts that have a root of their own.
+// A signed change of a domain's managers: the hosts that have a root of their own.
 //
 // A statement can be checked by itself, so that a host which was off takes those that it has missed in any order.
 // `ManagerRoster` decides which statements stand.
@@ -98,7 +98,7 @@ package struct ManagerStatement: Hashable, Sendable {
 }
 
 extension Limits {
-    /// One statement fits into a record between nodes.
+    /// A statement fits into a record between nodes.
     package static let managerStatementBytesMaximum = 4_000
     /// Keys and statements that one removal keeps.
     package static let managerKeptMaximum = 200

@@ -1,5 +1,5 @@
-// What an issuer keeps of the domain's policy: the newest head that it has seen. It goes into each leaf's
-// answer, so that nobody can show a new sidecar an older policy.
+// The newest policy head that an issuer has seen, as it is saved. It goes into each leaf's answer, so that nobody can
+// show a new sidecar an older policy.
 
 import Primitives
 

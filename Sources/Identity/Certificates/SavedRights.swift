@@ -1,5 +1,5 @@
-// What an issuer leaves for the one that follows it: which processes hold which names. It lies in the
-// runtime directory, and so ends with the machine, as the processes do.
+// The state that an issuer saves for its successor: which processes hold which names. It lies in the runtime directory,
+// and so ends with the machine, as the processes do.
 //
 // Theory of operation
 //
@@ -40,7 +40,7 @@ package struct SavedRights: Hashable, Sendable {
     }
 }
 
-/// One line of the log.
+/// A line of the log.
 package enum SavedRight: Hashable, Sendable {
     case instance(SavedRights.Instance)
     case grant(IssuerGrant)
@@ -66,7 +66,7 @@ extension SavedRights {
         instances.flatMap { line(.instance($0)) } + grants.flatMap { line(.grant($0)) }
     }
 
-    /// One change of this process's, with its end of line.
+    /// The log line for a change of this process's rights, with its newline.
     package func line(_ right: SavedRight) -> [UInt8] {
         let process: [CBOR] = [.unsigned(UInt64(max(processID, 0))), .unsigned(startTime)]
         let change: [CBOR] =
@@ -85,7 +85,7 @@ extension SavedRights {
 
     private static func checksum(_ bytes: [UInt8]) -> String { SHA256.hash(bytes).prefix(8).hex }
 
-    /// What a log says of the processes that haven't ended in it, in no particular order.
+    /// Reads from a log the rights of the processes that haven't ended, in no particular order.
     ///
     /// - Returns: also whether its last line was torn.
     package static func read(
@@ -141,7 +141,7 @@ extension SavedRights {
 }
 
 extension IssuerPolicy {
-    /// What would be lost with this issuer.
+    /// The instances and grants of a process, which would be lost with this issuer.
     package func rights(
         of process: Process
     ) -> (instances: [SavedRights.Instance], grants: [IssuerGrant]) {

@@ -156,7 +156,7 @@ package struct CertificateChain: Hashable, Sendable {
     }
 }
 
-/// Who a chain proves somebody to be, and until when.
+/// The identity that a chain proves, and until when.
 package struct VerifiedIdentity: Hashable, Sendable {
     package let identity: SPIFFEIdentity
     package let chain: CertificateChain
@@ -181,7 +181,7 @@ extension TrustBundle {
         roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
     }
 
-    /// Its root was removed, and the removal doesn't keep its key.
+    /// Whether the certificate's root was removed, and the removal doesn't keep its key.
     package func isCutOff(_ certificate: Certificate) -> Bool {
         roster.isRemoved(certificate.issuerKeyID)
             && !roster.keeps(certificate.signingKey.keyID, of: certificate.issuerKeyID)

@@ -11,7 +11,7 @@ import Primitives
 
 /// A host's request for an issuer certificate.
 package struct TrustRequest: Hashable, Sendable {
-    /// One DNS label.
+    /// A single DNS label.
     package let host: String
     package let issuerKey: SigningPublicKey
 
@@ -48,7 +48,7 @@ package struct TrustRequest: Hashable, Sendable {
     }
 }
 
-/// What the root's holder gives back.
+/// The answer of the root's holder to a `TrustRequest`.
 package struct TrustGrant: Hashable, Sendable {
     package let bundle: TrustBundle
     package let discoveryKey: DiscoveryKey

@@ -17,7 +17,7 @@ import CSodium
 package class AEAD {
     package static let keyByteCount = 32
     package static let tagByteCount = 16
-    /// What libcrypto does, where it is present; below it, calling it costs more than it saves.
+    /// The smallest record that goes to libcrypto, if present; below this size the call costs more than it saves.
     package static let bulkByteCountMinimum = 1024
 
     package let cipher: NoiseCipher

@@ -15,11 +15,11 @@ extension Limits {
     /// A label's name, a label's value.
     package static let labelBytesMaximum = 63
     package static let topicNameBytesMaximum = 255
-    /// What a certificate's not-before lies ahead of its issue, for peers whose clocks are slow.
+    /// How far a certificate's not-before is backdated, for peers whose clocks are slow.
     package static let certificateBackdating = MonotonicTime.Duration.seconds(300)
     package static let leafLifetime = MonotonicTime.Duration.seconds(3600)
     package static let issuerLifetime = MonotonicTime.Duration.seconds(90 * 86_400)
-    /// What a peer's certificate is allowed; one's own is allowed none.
+    /// The clock skew allowed for a peer's certificate; our own is allowed none.
     package static let peerClockSkew = MonotonicTime.Duration.seconds(30)
     /// Roots that a trust bundle holds at once.
     package static let trustBundleRootsMaximum = 8
@@ -46,15 +46,15 @@ extension Limits {
 
     // MARK: Node
 
-    /// One frame on the sockets of node and issuer. A registration carries several announcements.
+    /// A frame on the sockets of node and issuer. A registration carries several announcements.
     package static let nodeFrameBytesMaximum = 65_536
 
     // MARK: Runner
 
-    /// One frame on the runner's socket: a spec, or the list of all that is kept.
+    /// A frame on the runner's socket: a spec, or the list of all managed workloads.
     package static let runnerFrameBytesMaximum = 4 << 20
     package static let runnerClientsMaximum = 64
-    /// Its log; one that is longer at its start is put aside.
+    /// The runner's log; a longer one is moved aside at the runner's start.
     package static let runnerLogBytesMaximum = 1 << 20
     /// Workloads that a host's runner keeps.
     package static let managedWorkloadsMaximum = 4_096
@@ -106,9 +106,9 @@ extension Limits {
     package static let pingDuration = MonotonicTime.Duration.seconds(15)
     /// A session that has heard nothing for so long is lost.
     package static let silenceTimeout = MonotonicTime.Duration.seconds(45)
-    /// What was lost on the way to a peer is sent again within this, by a kernel that can. Any less, and TCP gives up before
-    /// `silenceTimeout` has passed; by its default, 120 s, a network that is back may go unnoticed for as long as it was
-    /// away.
+    /// Lost segments are retransmitted within this time, if the kernel supports that. Any less, and TCP gives up before
+    /// `silenceTimeout` has passed; by its default, 120 s, a network that is back may go unnoticed for as long as it
+    /// was away.
     package static let retransmissionDuration = MonotonicTime.Duration.seconds(4)
 
     // MARK: Records of flows
@@ -125,9 +125,9 @@ extension Limits {
     package static let streamWindowMaximumBytes = 4 << 20
     /// By how much the windows of one session may have grown, all together.
     package static let sessionWindowGrowthBytesMaximum = 64 << 20
-    /// What one session holds for streams that aren't attached yet, all together.
+    /// Bytes that one session holds for streams that aren't attached yet, all together.
     package static let sessionHeldBytesMaximum = 16 << 20
-    /// What may wait for a peer that doesn't read. Payload stops far below; answers to its frames don't.
+    /// Bytes that may wait for a peer that doesn't read. Payload stops far below; answers to its frames don't.
     package static let linkUnsentBytesMaximum = 4 << 20
     /// The same for its replica of a state: more than two of the largest messages.
     package static let linkStateBytesMaximum = 256 << 20

@@ -6,7 +6,7 @@ extension Limits {
     package static let localRootLifetime = MonotonicTime.Duration.seconds(20 * 365 * 86_400)
     /// Chains that a sidecar keeps of those its node has sent.
     package static let clientCertificatesMaximum = 1024
-    /// What waits to be written to one client of the node; at this much the client is closed.
+    /// Bytes queued for one client of the node; at this limit the client is disconnected.
     package static let nodeClientQueueBytesMaximum = 1 << 20
     /// Connections to the node at once, and to the issuer.
     package static let nodeClientsMaximum = 1024
@@ -19,7 +19,7 @@ extension Limits {
     /// Announcements that wait for their certificate, and how long each does.
     package static let nodeWaitingAnnouncementsMaximum = 256
     package static let nodeWaitingLife = MonotonicTime.Duration.seconds(30)
-    /// What a replaced sidecar has to register again, before its instance's directory is taken for left behind.
+    /// The time that a replaced sidecar has to register again, before its instance's directory counts as abandoned.
     package static let instanceReturnDelay = MonotonicTime.Duration.seconds(3)
     /// Between looks at all that a node remembers, for what nobody can hold any more.
     package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
@@ -27,7 +27,7 @@ extension Limits {
     package static let nodeIdleDelay = MonotonicTime.Duration.seconds(10)
     /// Descriptors that a node may have: several for each client, and files.
     package static let nodeOpenFiles = 16_384
-    /// What a node that is told to end has for it.
+    /// The time that a node has to shut down.
     package static let nodeEndMilliseconds = 1_000
     /// Nodes that a launch starts in vain before it believes what they complain of.
     package static let nodeStartsMaximum = 2
@@ -41,9 +41,9 @@ extension Limits {
     package static let nodeRequestDelayMaximum = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpread = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpreadMaximum = MonotonicTime.Duration.seconds(30)
-    /// What a node leaves on the disk for the next one.
+    /// The file that a node leaves on the disk for the next one.
     package static let nodeMemoryBytesMaximum = 32 << 20
-    /// What is added to it before it may be rewritten, without those that are over.
+    /// Bytes appended to that file before it may be rewritten without its expired entries.
     package static let nodeMemoryBytesAdded = 1 << 20
     /// Live instances that an issuer knows of, and rights that launchers gave to other users.
     package static let issuerInstancesMaximum = 8192
@@ -64,7 +64,7 @@ extension Limits {
     /// Connections to other nodes: established, and accepted ones that aren't yet.
     package static let neighboursMaximum = 128
     package static let neighbourHandshakesMaximum = 64
-    /// What waits to be written to one neighbour: all that a node holds, once.
+    /// Bytes queued for one neighbour: all that a node holds, once.
     package static let neighbourQueueBytesMaximum = 32 << 20
     /// Between attempts to reach a seed; doubled each time.
     package static let seedDelayMinimum = MonotonicTime.Duration.milliseconds(100)

@@ -1,4 +1,4 @@
-/// What keeps the replicas of one state apart from those of another.
+/// Group ids, which keep the replicas of one state apart from those of another.
 package enum ReplicaGroup {
     /// Under `eventual` any number of replicas of an identity is a group, so that its id follows from the
     /// identity: 16 bytes of BLAKE2b, keyed with the domain's id.
@@ -7,7 +7,7 @@ package enum ReplicaGroup {
             Array("mesh/1 state \(workload.description)".utf8), key: domain.bytes, count: 16)
     }
 
-    /// What the files of a strong state's replicas bear, so that neither kind takes the other's for its own.
+    /// The id in the files of a strong state's replicas, so that eventual and strong replicas don't mix up their files.
     package static func strong(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
         BLAKE2b.hash(
             Array("mesh/1 strong state \(workload.description)".utf8), key: domain.bytes, count: 16)

@@ -50,8 +50,8 @@ package struct DiscoveryKey: Hashable, Sendable {
     }
 }
 
-/// What the wire carries for a topic's name: 16 bytes of BLAKE2b of the name, keyed with the domain's
-/// discovery key, so that who reads the wire or a rendezvous learns no name.
+/// The id that the wire carries for a topic's name: 16 bytes of BLAKE2b of the name, keyed with the domain's discovery
+/// key, so that an observer of the wire or a rendezvous learns no name.
 package struct TopicID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 

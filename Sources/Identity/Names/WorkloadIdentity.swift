@@ -1,4 +1,4 @@
-// Who a workload is, and the patterns by which a config names others.
+// Identities of workloads, and the patterns by which a config names others.
 
 import Primitives
 
@@ -129,7 +129,7 @@ package struct IdentityPattern: Hashable, Sendable, CustomStringConvertible {
         self.name = name
     }
 
-    /// What mesh itself runs on each host.
+    /// The workloads that mesh itself runs on each host.
     package static let meshOwn = IdentityPattern(namespace: .exactly("mesh"), name: .any)
 
     /// - Parameters:
