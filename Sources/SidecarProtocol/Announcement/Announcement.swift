@@ -1,4 +1,4 @@
-// What a sidecar says of itself on a topic; docs/WIRE.md lists the fields.
+// A sidecar's signed description of itself on a topic; docs/WIRE.md lists the fields.
 //
 // Theory of operation
 //
@@ -36,7 +36,7 @@ package struct Announcement: Hashable, Sendable {
     package private(set) var version = StructureVersion()
     /// Fields of a later version, kept as they came.
     package private(set) var unknown: [CBOR.Pair] = []
-    /// What was signed; nil before it is.
+    /// The signed bytes; nil for an unsigned announcement.
     private var signed: SignedBytes?
 
     /// Not yet signed: identity, instance and static key are the certificate's.
@@ -138,7 +138,7 @@ extension Announcement {
         static let certificateHash: UInt64 = 14
     }
 
-    /// What is signed. A value of zero or none is left out where it may be.
+    /// The bytes that are signed. A value of zero or none is left out where it may be.
     private func body() -> [UInt8] {
         var written = VersionedFields(version: version, unknown: unknown)
         written.known[Key.topic] = .bytes(topic.bytes)
@@ -175,7 +175,7 @@ extension Announcement {
         version = read.version
         unknown = read.unknown
         self.signed = signed
-        // One encoding per value.
+        // Each value has only one valid encoding.
         guard body() == signed.body else { throw .invalid(field: "encoding") }
     }
 

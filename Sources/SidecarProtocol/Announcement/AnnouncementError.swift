@@ -11,9 +11,9 @@ package enum AnnouncementError: VersionedFieldsError, Equatable, Sendable, Custo
     /// The certificate at hand isn't the one that it names, or names somebody else.
     case wrongCertificate
     case wrongStaticKey
-    /// Its certificate has no right to announce on this topic.
+    /// The announcement's certificate has no right to announce on this topic.
     case topicNotGranted(TopicID)
-    /// Its certificate has ended.
+    /// The certificate has expired.
     case certificateOver
     case badSignature
 

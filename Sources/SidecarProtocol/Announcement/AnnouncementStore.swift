@@ -33,7 +33,7 @@ package struct AnnouncementStore: Sendable {
         package let bytes: [UInt8]
         package let id: UpdateID
         package let expires: MonotonicTime
-        /// It says nothing else than the one before it.
+        /// Whether the announcement only repeats its predecessor.
         package let isRenewal: Bool
         fileprivate let arrived: MonotonicTime
         fileprivate let ageAtArrival: MonotonicTime.Duration
@@ -44,7 +44,7 @@ package struct AnnouncementStore: Sendable {
         }
     }
 
-    /// What outlives an instance's announcements.
+    /// The state that outlives an instance's announcements.
     package struct Memory: Hashable, Sendable {
         package var incarnation: UInt64
         /// When the time to live is over of all its announcements, wherever they are.
@@ -78,7 +78,7 @@ package struct AnnouncementStore: Sendable {
         case stored(Announcement)
         /// Known already, or older than what is known.
         case stale
-        /// Its certificate must be asked for.
+        /// The announcement's certificate must be asked for.
         case waits(certificateHash: [UInt8])
         case refused(StoreRefusal)
     }
@@ -222,7 +222,7 @@ extension AnnouncementStore {
             verified: verified, topics: pair.leaf.topics.map { TopicID(name: $0, key: discoveryKey) })
     }
 
-    /// What waited for this certificate, to be handed to `accept` again.
+    /// The announcements that waited for this certificate, to be handed to `accept` again.
     package mutating func takeWaiting(
         for certificateHash: [UInt8], at now: MonotonicTime
     ) -> [(bytes: [UInt8], age: MonotonicTime.Duration)] {
@@ -368,7 +368,7 @@ extension AnnouncementStore {
         {
             return nil
         }
-        // Who heard of it last holds it for a whole life.
+        // The last node to receive an announcement holds it for a full lifetime.
         try remember(
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)

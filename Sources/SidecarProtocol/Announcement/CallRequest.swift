@@ -26,7 +26,7 @@ package struct CallNumber: Hashable, Sendable {
     /// Of a connection whose first flight has come.
     package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
 
-    /// What the side that connects says first.
+    /// The first flight of the side that connects.
     package func flight(of domain: TrustDomainID, _ key: DiscoveryKey) -> [UInt8] {
         let versions = Preamble.versions
         let preamble = Preamble(
@@ -131,7 +131,7 @@ package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case unreadable
     case untrusted(String)
     case otherCallee
-    /// It was made so long ago, or will be.
+    /// The request's time is this far in the past or the future.
     case otherTime(milliseconds: Int64)
     case repeated
     case notAccepted(WorkloadName)

@@ -1,4 +1,4 @@
-// Who may open a flow to whom. Default deny: a flow needs a rule that allows it, at both ends.
+// Authorization of flows. Default deny: a flow needs a rule that allows it, at both ends.
 //
 // Both sidecars decide for themselves and never on the other's word: the caller's by `calls`, the
 // callee's by `serves` and `accepts`. The domain's signed policy then takes away, and nothing gives what
@@ -27,7 +27,7 @@ package struct Decision: Hashable, Sendable {
     }
 }
 
-/// What one sidecar decides by. Every change raises the gate's epoch.
+/// Decides a sidecar's flows by its configuration, certificate and policy. Every change raises the gate's epoch.
 package struct Authorizer {
     package let gate: DecisionGate
     @Boxed package private(set) var configuration: WorkloadConfiguration
@@ -120,7 +120,7 @@ package struct Authorizer {
     /// Something else that a decision rests on has changed: a peer's verdict, a certificate's end.
     package func raise() { gate.raise() }
 
-    /// What this sidecar states, and what a peer must state: one, or two policies of one epoch.
+    /// The policy heads that this sidecar states, and that a peer must state: one, or two policies of one epoch.
     package var heads: [PolicyHead] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
@@ -197,7 +197,7 @@ extension Authorizer {
         return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")
     }
 
-    /// What the policy takes away of what a configuration allows.
+    /// Applies the policy, which can only restrict what a configuration allows.
     func decide(
         _ question: @autoclosure () -> PolicyQuestion, onTopOf named: Decision, at now: Now
     ) -> Decision {
@@ -213,8 +213,8 @@ extension Authorizer {
         return decision
     }
 
-    /// What a policy has against state that passes between the instances of one workload: rules are about
-    /// flows, but revocations, locks and missing beacons stop it.
+    /// The policy's refusal, if any, of replication between the instances of one workload: rules are about flows, but
+    /// revocations, locks and missing beacons stop it.
     package func refusalOfState(from peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if isBehind { return .deny("policy \(standing.head.epoch) hasn't come yet") }

@@ -1,5 +1,4 @@
-// What the two sidecars of a flow would decide, asked without a flow. `mesh explain` is told by both what
-// they decide by, and lets the same code decide.
+// A dry run of both sidecars' decisions on a flow. `mesh explain` gets their inputs from them, and runs the same code.
 
 import Identity
 import Primitives
@@ -9,12 +8,12 @@ package enum DecisionPreview {
     /// No domain's id: where no policy is at hand, its head is only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
-    /// What one sidecar decides by, as it tells.
+    /// The inputs of a sidecar's decisions, as it reports them.
     package struct End {
         @Boxed package var configuration: WorkloadConfiguration
         /// The end of its certificate, and its policy head; nil before it has one.
         package var standing: (notAfter: WallTime, head: PolicyHead)?
-        /// What its certificate says of it; where nil, its name alone is known.
+        /// The workload as its certificate describes it; nil if only its name is known.
         package var subject: PolicySubject?
         /// The signed policy of `standing.head`, where there is one.
         package var policy: CompiledPolicy?
@@ -81,7 +80,7 @@ package enum DecisionPreview {
         own.authorizer(at: now).mayEnter(own.configuration.publish[index], index, at: now)
     }
 
-    /// One end's decision on a channel; by its `publishes` or `subscribes` alone where nothing is known of the other.
+    /// An end's decision on a channel; by its `publishes` or `subscribes` alone where nothing is known of the other.
     package static func channel(
         _ name: String, _ own: End, isPublisher: Bool, with other: WorkloadName, knownAs end: End?,
         at now: Now

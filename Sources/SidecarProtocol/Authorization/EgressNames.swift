@@ -7,7 +7,7 @@
 import Identity
 import Primitives
 
-/// What the host's resolver says of a name.
+/// The answer of the host's resolver for a name.
 package enum NameLookup: Hashable, Sendable {
     /// None where the name exists without one.
     case addresses([IPAddress])
@@ -82,7 +82,7 @@ package struct EgressNames: Sendable {
     }
 
     package mutating func forget(_ host: String) {
-        // Its questions are answered when the look-up ends.
+        // Pending questions are answered when the look-up ends.
         if names[host]?.isBeingLookedUp == false { names[host] = nil }
     }
 }

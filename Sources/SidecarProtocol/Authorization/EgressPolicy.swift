@@ -1,9 +1,9 @@
-// What may leave the mesh: the addresses that our own resolver returned for the names that `egress`
+// The allowed destinations outside the mesh: the addresses that our own resolver returned for the names that `egress`
 // lists, and addresses and networks that it lists literally. Nothing else.
 //
-// A name's owner chooses its addresses, so answers that point inward (this host, its links, private
-// ranges) are dropped: whoever controls `updates.example` must not reach 127.0.0.1 or 10.0.0.1 through
-// it. Who wants such an address lists it literally.
+// A name's owner chooses its addresses, so answers that point inward (this host, its links, private ranges) are
+// dropped: whoever controls `updates.example` must not reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be
+// listed literally.
 
 import Identity
 import Primitives

@@ -33,8 +33,7 @@ extension WorkloadConfiguration.Egress {
 }
 
 extension EgressPolicy {
-    /// What to do where a name leads inward, as the resolver of this host has it. Empty where the
-    /// configuration lists the address, too.
+    /// Advice for a name that this host resolves to inward addresses. Empty if the configuration lists the address, too.
     package static func inwardLines(
         _ configuration: WorkloadConfiguration, host: String, leadsTo addresses: [IPAddress]
     ) -> [ConfigurationError] {
@@ -44,7 +43,7 @@ extension EgressPolicy {
         }
     }
 
-    /// What to do where a name leads inward.
+    /// Advice for a name that resolves to an inward address.
     package static func advice(
         _ host: String, leadsTo address: IPAddress, _ ports: ClosedRange<UInt16>
     ) -> ConfigurationError {
@@ -63,7 +62,7 @@ extension EgressPolicy {
     package func denial(of endpoint: Endpoint) -> String {
         let line = grant(for: endpoint)?.line
         switch line?.destination {
-        // Its own line allows it, and there was no room.
+        // The endpoint's own line allows it, and there was no room.
         case .host: return rule(for: endpoint) ?? Remedy.noEgress
         case .addresses(.lan):
             return Remedy.noEgress + ": lan has neither this host itself nor networks behind a router"

@@ -1,5 +1,5 @@
-// What a subscriber's announcement tells publishers of its channels: enough to leave alone who has none in common
-// with them, and nothing that a name could be read from.
+// A digest of a subscriber's channels in its announcement. Publishers can skip subscribers that share no channel with
+// them, and no name can be read from it.
 
 import Identity
 import Primitives

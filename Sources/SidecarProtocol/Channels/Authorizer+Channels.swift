@@ -1,6 +1,6 @@
-// Who may publish to whom. Both ends decide: the publisher's by `publishes`, the subscriber's by `subscribes`. For the
-// domain's policy it is a flow from the publisher to port 6379 of the subscriber, its `state.mesh`, and a rule may name
-// single channels of it: these are decided by their names, message by message.
+// Authorization of channels. Both ends decide: the publisher's by `publishes`, the subscriber's by `subscribes`. For
+// the domain's policy it is a flow from the publisher to port 6379 of the subscriber, its `state.mesh`, and a rule may
+// name single channels of it: these are decided by their names, message by message.
 
 import Identity
 import Primitives
@@ -45,7 +45,7 @@ extension Authorizer {
     }
 }
 
-/// What a policy says of single channels to one other workload, so that it is asked once for each.
+/// A cache of the policy's verdicts on single channels to one other workload.
 package struct ChannelVerdicts {
     private var epoch: DecisionEpoch?
     private var known: [[UInt8]: Bool] = [:]

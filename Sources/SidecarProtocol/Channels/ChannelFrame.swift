@@ -1,4 +1,4 @@
-// What the sidecars of a publisher and of a subscriber say to each other, on a stream of their own.
+// A frame between the sidecars of a publisher and a subscriber, on a stream of their own.
 //
 // Theory of operation
 //
@@ -57,7 +57,7 @@ package struct ChannelFrameReader {
 
     package init() {}
 
-    /// What waits for the rest of its frame.
+    /// Buffered bytes that wait for the rest of their frame.
     package var waitingByteCount: Int { bytes.count - start }
 
     package mutating func append(_ more: UnsafeRawBufferPointer) {

@@ -42,7 +42,7 @@ package struct ChannelSender {
         permitted = patterns.map { GlobPattern(Array($0.utf8)) }
     }
 
-    /// What the subscriber's sidecar says.
+    /// Handles bytes from the subscriber's sidecar.
     package mutating func receive(_ bytes: UnsafeRawBufferPointer) throws(ChannelFrameError) {
         reader.append(bytes)
         while let frame = try reader.next() {
@@ -97,7 +97,7 @@ package struct ChannelSender {
         return piece
     }
 
-    /// One message always fits into an empty queue.
+    /// A single message always fits into an empty queue.
     private mutating func hasRoom(for count: Int) -> Bool {
         if isCatchingUp, waitingByteCount <= Limits.channelQueueBytesMaximum / 2 { isCatchingUp = false }
         if waitingByteCount > 0, isCatchingUp || waitingByteCount + count > Limits.channelQueueBytesMaximum {
@@ -131,7 +131,7 @@ package struct ChannelReceiver {
         wanted = patterns.map { GlobPattern(Array($0.utf8)) }
     }
 
-    /// What the publisher's sidecar is to be told at first, and after each change.
+    /// The frame to send to the publisher's sidecar at first, and after each change.
     package var interest: [UInt8] {
         var bytes: [UInt8] = []
         ChannelFrame.interest(patterns.map { Array($0.utf8) }).append(to: &bytes)
@@ -171,6 +171,6 @@ package struct ChannelReceiver {
 }
 
 extension Limits {
-    /// What waits for one subscriber's sidecar, beyond what its stream has credit for.
+    /// Bytes queued for one subscriber's sidecar, beyond what its stream has credit for.
     package static let channelQueueBytesMaximum = 1 << 20
 }

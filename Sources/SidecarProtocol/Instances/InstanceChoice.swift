@@ -111,7 +111,7 @@ package struct InstanceChoice {
         if near.load > 4 * far.load + 100 { return true }
         let latency = latency(near)
         guard far.experience.measured != nil else {
-            // One flow finds out whether the way there is worth it.
+            // A single flow probes whether the farther instance is better.
             return latency > 5_000_000 && far.experience.open == 0
         }
         return latency > 2 * self.latency(far) + 2_000_000

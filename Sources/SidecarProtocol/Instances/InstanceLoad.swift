@@ -1,4 +1,4 @@
-// What a callee tells each caller of itself, beside what it allows: how much it has to do.
+// The load that a callee reports to each caller with its verdicts.
 
 import Primitives
 

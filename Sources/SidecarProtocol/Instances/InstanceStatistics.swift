@@ -1,4 +1,4 @@
-// What a caller knows of one port of one instance, by its own flows.
+// A caller's statistics for one port of one instance, from its own flows.
 //
 // Theory of operation
 //
@@ -85,7 +85,7 @@ package struct InstanceStatistics: Sendable {
     package mutating func failed(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
         failures += 1
         failed &+= 1
-        // What began before the pause says nothing new.
+        // A flow that began before the pause says nothing new.
         if let pause, pause.trial != flow { return false }
         guard pause != nil || failures >= Limits.instanceFailuresMaximum else { return false }
         let count = (pause?.count ?? 0) + 1

@@ -9,7 +9,7 @@ package struct BackupLabel: Hashable, Sendable {
     package var identity: TrustGrant
     /// Where the host's node listened.
     package var endpoints: [Endpoint]
-    /// Its node.yaml; empty where it had none.
+    /// The host's node.yaml; empty where it had none.
     package var nodeFile: [UInt8]
     /// Whether one node served all of its users.
     package var isShared: Bool

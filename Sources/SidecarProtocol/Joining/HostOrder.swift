@@ -1,4 +1,4 @@
-// What a host's issuer is asked about other hosts, over its unix socket: by `mesh invite`, and by the node.
+// Requests about other hosts, which `mesh invite` and the node send to the issuer over its unix socket.
 //
 // Arrays of a kind and its fields, as the issuer's other messages besides certificate requests are. Only the node's
 // own user and root are answered.
@@ -162,7 +162,7 @@ package enum HostReply: Hashable, Sendable {
     /// A signed `TrustRequest`, for a host that has the root.
     case request([UInt8])
     case certificate([UInt8])
-    /// What is wrong, and what to do about it, with a semicolon between.
+    /// The problem and its remedy, separated by a semicolon.
     case refused(String)
 
     package func encoded() -> [UInt8] {

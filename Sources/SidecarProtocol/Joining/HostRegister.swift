@@ -16,14 +16,14 @@ import Primitives
 package struct HostRegister: Sendable {
     package struct Host: Hashable, Sendable {
         package var name: String
-        /// Its issuer's.
+        /// The key of the host's issuer.
         package var key: SigningPublicKey
         /// The workloads that it may run.
         package var names: [IdentityPattern]
         package var joined: WallTime
-        /// It may have an operator's and a policy key: its invitation let it run everything.
+        /// The host may have an operator's and a policy key: its invitation let it run everything.
         package var mayOperate = false
-        /// Its root is admitted when it offers one.
+        /// The host's root is admitted when it offers one.
         package var mayManage = false
 
         package init(name: String, key: SigningPublicKey, names: [IdentityPattern], joined: WallTime) {

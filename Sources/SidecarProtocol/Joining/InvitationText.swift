@@ -16,7 +16,7 @@ package enum InvitationTextError: Error, Equatable, Sendable {
     /// So many letters are missing at the end; nil: at least some.
     case incomplete(missing: Int?)
     case tooLong(by: Int)
-    /// One letter, or the order of two, in this group: counted from 1, and as it was typed.
+    /// A wrong letter, or two swapped ones, in this group: counted from 1, and as it was typed.
     case mistyped(group: Int, text: String)
     case wrong
     case laterVersion
@@ -90,7 +90,7 @@ private enum InvitationChecksum {
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
     }
 
-    /// What each change of one letter does to `rest`, by the bits that it changes.
+    /// The effect on `rest` of each change of one letter, indexed by the changed bits.
     static func effects(at index: Int, of count: Int) -> [UInt32] {
         var letters = [UInt8](repeating: 0, count: count)
         let nothing = rest(of: JoinTokenAlphabet.bytes(of: letters).bytes)
@@ -173,7 +173,7 @@ private enum JoinTokenAlphabet {
         return alphabet.firstIndex(of: letter).map { UInt8($0) }
     }
 
-    /// What stands between letters and means nothing.
+    /// Whether the character is a separator, which is ignored.
     private static func isBetween(_ character: Character) -> Bool {
         if character.isWhitespace { return true }
         return character.unicodeScalars.allSatisfy { scalar in

@@ -1,4 +1,4 @@
-// What a joining host asks, and what it is answered, inside their session.
+// A joining host's request, sent inside its join session.
 
 import Identity
 import Primitives
@@ -31,7 +31,7 @@ package struct JoinRequest: Hashable, Sendable {
 package enum JoinAnswer: Hashable, Sendable {
     /// With the inviting host's name, and whether the guest is to be a manager.
     case admitted(TrustGrant, by: String, manages: Bool = false)
-    /// What is wrong, and what to do about it, with a semicolon between.
+    /// The problem and its remedy, separated by a semicolon.
     case refused(String)
 
     package func encoded() -> [UInt8] {

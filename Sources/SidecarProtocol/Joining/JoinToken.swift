@@ -1,5 +1,5 @@
-// What `mesh invite` prints and `mesh join` is given: where the inviting host is, which domain it is of, and a
-// secret that both ends know.
+// The token that `mesh invite` prints and `mesh join` is given: where the inviting host is, which domain it is of, and
+// a secret that both ends know.
 //
 //   places     each a byte (version 1 in its upper half, then 8 where it is the last one, and its kind) and the
 //              place:  0 IPv4 · 1 IPv4, port · 2 IPv6 · 3 IPv6, port · 4 length, host name, port
@@ -65,7 +65,7 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     package enum Refusal: Error, Equatable, Sendable {
-        /// It isn't as long as it must be; nil where too little is there to say how long that is.
+        /// The token has the wrong length; `expected` is nil if too few bytes are there to tell.
         case length(expected: Int?)
         case checksum
         case laterVersion

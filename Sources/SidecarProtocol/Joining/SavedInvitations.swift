@@ -1,5 +1,4 @@
-// What a node keeps of invitations on its disk, so that a code is good for its time whatever becomes of the process:
-// `[1, [[secret, end]…]]`.
+// The invitations that a node saves, so that a join token stays valid across restarts: `[1, [[secret, end]…]]`.
 
 import Identity
 import Primitives

@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 package struct InternetSearchStatus: Hashable, Sendable {
-    /// What keeps this host from searching; empty where nothing does.
+    /// Why this host can't search; empty if it can.
     package var problem = ""
     /// Searches that have ended.
     package var searches: UInt64 = 0

@@ -60,7 +60,7 @@ package struct KnownHosts: Sendable {
         known.lastSeen = max(known.lastSeen, seen.lastSeen)
         let before = known
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
-        // Who says a version says all.
+        // A report that has a version is complete.
         if !seen.version.isEmpty {
             known.version = seen.version
             known.keyIDs = seen.keyIDs

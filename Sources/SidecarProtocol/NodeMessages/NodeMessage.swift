@@ -1,5 +1,5 @@
-// What sidecars (and the operator's command) and mesh-node say to each other, over the node's unix socket:
-// canonical CBOR, each message behind a length of 4 bytes, big-endian.
+// Messages between sidecars (or the operator's command) and mesh-node, over the node's unix socket: canonical CBOR,
+// each message behind a length of 4 bytes, big-endian.
 //
 // A message is an array of its kind and its fields. A reader takes the fields that it knows and leaves
 // those that a later version put behind them; a kind that it doesn't know is `unknown`, to be skipped.
@@ -59,7 +59,7 @@ package enum NodeMessage: Hashable, Sendable {
     case reach(ReachMessage)
     /// Between nodes: "can you connect to this port of mine, at the address that I come from?", and the answer.
     case probe(port: UInt16)
-    /// It may say where the asking host is seen.
+    /// The answer may say where the asking host is seen.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
     /// Between nodes: a `TrustRequest` of an issuer that the root has signed before, and its next certificate.
     case renewal(request: [UInt8])
@@ -76,7 +76,7 @@ package enum NodeMessage: Hashable, Sendable {
     case unknown(kind: UInt64)
 }
 
-/// What a sidecar leaves with its node.
+/// The certificates, announcements and tombstone that a sidecar registers with its node.
 package struct NodeRegistration: Hashable, Sendable {
     /// Empty for an instance that doesn't serve.
     package var announcements: [[UInt8]]

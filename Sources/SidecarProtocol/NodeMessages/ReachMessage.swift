@@ -1,5 +1,5 @@
-// What nodes and sidecars say to each other so that callees behind routers are reached: requests to call back, and
-// connections that wait at a relay. Kinds from 38 on of the topics' messages; nodes that don't know them pass them over.
+// Messages of nodes and sidecars for reaching callees behind routers: requests to call back, and connections that wait
+// at a relay. They are the topics' messages of kind 38 and up; nodes that don't know them skip them.
 
 import Identity
 import Primitives

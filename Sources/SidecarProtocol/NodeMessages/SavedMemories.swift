@@ -1,5 +1,5 @@
-// What a node leaves on the disk: the ends of instances that were announced, for as long as somebody may still
-// believe that they live.
+// The records that a node leaves on the disk: the ends of instances that were announced, for as long as somebody may
+// still believe that they live.
 //
 //   A record is an array behind its length of 4 bytes, big-endian, and is added when an instance ends. Version
 //   0.1.0 wrote one array of all, with its version before them; it is still read. The first byte tells them

@@ -3,7 +3,7 @@ import Primitives
 
 /// Why a handshake or a record is refused. Whichever it is, the state is as it was before the call.
 package enum NoiseError: Error, Equatable, Sendable {
-    /// It is the other side's turn to write, or the handshake is complete.
+    /// The call is out of turn, or the handshake is complete.
     case outOfTurn
     /// The message would have, or has, this many bytes: more than `Limits.noiseMessageBytesMaximum`.
     case messageTooLong(Int)

@@ -5,7 +5,7 @@ package struct HandshakePattern: Hashable, Sendable {
 
     /// As protocol names spell it, modifiers included: `XK`, `XXpsk3`.
     package let name: String
-    /// What the responder knows of the initiator beforehand: `e` and `s` only.
+    /// The initiator's keys that the responder knows beforehand: `e` and `s` only.
     package let initiatorPreMessage: [Token]
     package let responderPreMessage: [Token]
     /// The initiator writes the first, the responder the second, and so on.

@@ -118,7 +118,7 @@ package struct HandshakeState {
     }
 }
 
-/// What a handshake leaves: a key for each direction, and the hash that names the session.
+/// The result of a handshake: a key for each direction, and the hash that names the session.
 package struct NoiseTransport {
     package var send: CipherState
     package var receive: CipherState

@@ -20,7 +20,7 @@ package struct PolicyTime: Hashable, Sendable {
     package init(_ time: WallTime) { self.init(clock: time, steady: time) }
 }
 
-/// What a policy says about a flow.
+/// A policy's verdict on a flow.
 package struct PolicyVerdict: Hashable, Sendable {
     package var isAllowed: Bool
     /// `policy 7 deny[3] "no-batch"`; nil where the policy leaves it to the configurations.
@@ -64,7 +64,7 @@ package struct CompiledPolicy: Sendable {
         for (index, lock) in document.locks.enumerated() { locks[lock.pattern, default: []].append(index) }
     }
 
-    /// What the policy says, whatever its mode.
+    /// The policy's verdict, regardless of its mode.
     package func verdict(_ question: PolicyQuestion, at time: PolicyTime) -> PolicyVerdict {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
             if let refusal = refusal(of: subject, at: time) { return refusal }

@@ -68,7 +68,7 @@ extension PolicyDocument {
         }
         do { try readLists(read.known) } catch { throw PolicyError(error) }
         if let field = impossibleField { throw .invalid(field: field) }
-        // One encoding per value: an empty list that was written, for one, isn't ours.
+        // Each value has one encoding: an explicit empty list, for example, is refused.
         guard self.body() == body else { throw .invalid(field: "encoding") }
     }
 
@@ -131,7 +131,7 @@ extension PolicyDocument {
         return nil
     }
 
-    /// What the index of the rules holds at most.
+    /// An upper bound on the entries in the rules' index.
     private var indexEntries: Int {
         (rules + channelRules).reduce(0) { sum, rule in
             sum + rule.from.patterns.count * rule.to.patterns.count * max(1, rule.ports?.count ?? 1)

@@ -29,7 +29,7 @@ package struct PolicyDocument: Hashable, Sendable {
         package var name: String { self == .audit ? "audit" : "enforce" }
     }
 
-    /// What holds for a flow that no rule matches.
+    /// The verdict for a flow that no rule matches.
     package enum Unmatched: UInt64, Hashable, Sendable, CaseIterable {
         /// Refused: a flow needs an allow rule of the policy besides both configurations.
         case deny = 0
@@ -100,7 +100,7 @@ package struct PolicyRevocation: Hashable, Sendable {
         case instance(InstanceID)
         /// The key id (16 bytes) of an issuer, or of a policy key.
         case issuer(keyID: [UInt8])
-        /// One certificate, by its serial number.
+        /// A single certificate, by its serial number.
         case serial(UInt64)
 
         package var description: String {

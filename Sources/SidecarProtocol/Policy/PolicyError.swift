@@ -10,7 +10,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     case invalid(field: String)
     case unknownCriticalField(UInt64)
     case needsReader(version: UInt64)
-    /// It would be signed with rules that can't be meant.
+    /// The policy to be signed has rules that can't be intended.
     case problems(first: PolicyProblem, count: Int)
     case wrongDomain(TrustDomainID, expected: TrustDomainID)
     /// The certificate beside it isn't a policy key's of this domain.
@@ -19,7 +19,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     case unknownRoot(keyID: [UInt8])
     case badCertificateSignature
     case badSignature
-    /// It says that it was signed when the policy key's certificate wasn't valid.
+    /// The policy says that it was signed when the policy key's certificate wasn't valid.
     case signedOutsideCertificate
     /// By how much it comes from the future, skew taken off.
     case notYetIssued(milliseconds: Int64)

@@ -60,7 +60,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         self.readsAside = readsAside
     }
 
-    /// What somebody is told who has just come.
+    /// The messages for a peer that has just connected.
     package var openingMessages: [PolicyMessage] {
         store.current == nil ? [] : store.heads.map { .head($0) } + beacons
     }
@@ -97,7 +97,7 @@ extension PolicyExchange {
     package mutating func heard(
         _ head: PolicyHead, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
-        // It may have several, which are stated the highest first.
+        // A peer may hold several policies, and states the highest first.
         if !store.heads.contains(head) {
             offers.removeAll { $0.peer == peer && $0.head.epoch < head.epoch }
         }
@@ -154,7 +154,7 @@ extension PolicyExchange {
         return fetchNext(at: now)
     }
 
-    /// What `toBeRead` handed out was read, or can't be.
+    /// Takes the result of parsing the bytes that `toBeRead` handed out.
     package mutating func read(
         _ result: Result<SignedPolicy, PolicyError>, as head: PolicyHead, bundle: TrustBundle,
         at now: MonotonicTime
@@ -169,7 +169,7 @@ extension PolicyExchange {
     package mutating func deadline(at now: MonotonicTime) -> [Event] {
         guard let transfer, let due = nextDeadline, due <= now else { return [] }
         self.transfer = nil
-        // It may state its head again, and is then asked again, after the others.
+        // The peer may state its head again, and is then asked again, after the others.
         offers.removeAll { $0.peer == transfer.peer }
         return fetchNext(at: now)
     }
@@ -270,7 +270,7 @@ extension PolicyExchange {
         }
     }
 
-    /// What came under a head that isn't its own says nothing about that head.
+    /// A policy that came under a head that isn't its own says nothing about that head.
     private mutating func refuse(_ head: PolicyHead, for error: PolicyError) {
         if case .wrongHead = error { return }
         if refused.count >= Limits.policyRefusedMaximum { refused.removeFirst() }
@@ -298,7 +298,7 @@ extension PolicyExchange {
                             bytes: Array(bytes[start..<end])))))
             start = end
         }
-        // Whoever has the policy now can judge the beacon.
+        // A peer that has the whole policy can verify the beacon.
         return start < bytes.count ? events : events + beacons.map { .send(peer, $0) }
     }
 }

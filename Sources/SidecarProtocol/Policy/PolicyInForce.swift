@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-/// One policy, or several that stand beside each other, of which the strictest verdict holds.
+/// A single policy, or several concurrent ones, whose strictest verdict holds.
 package struct PolicyInForce: Sendable {
     package private(set) var policies: [CompiledPolicy]
     /// When the policy was adopted: from it runs the clock that nobody can set.
@@ -33,8 +33,7 @@ package struct PolicyInForce: Sendable {
         PolicyTime(clock: now.wall, steady: adoptedAt.wall + (now.monotonic - adoptedAt.monotonic))
     }
 
-    /// What it says about a flow, freshness included: the strictest of all, in `enforce` mode; what was
-    /// only audited, besides.
+    /// The strictest verdict of the policies in `enforce` mode, freshness included, and any verdict that was only audited.
     func verdict(
         _ question: PolicyQuestion, at now: Now
     ) -> (verdict: PolicyVerdict, audited: PolicyVerdict?) {

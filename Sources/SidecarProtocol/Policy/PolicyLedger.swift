@@ -84,8 +84,8 @@ extension PolicyDocument {
         }
     }
 
-    /// What policies say together: every lock and revocation that none of them has taken back, and the rules that were
-    /// signed last. Nil where there are none.
+    /// Merges policies: every lock and revocation that none of them has taken back, and the rules that were signed
+    /// last. Nil where there are none.
     package static func joined(_ policies: [SignedPolicy]) -> PolicyDocument? {
         let ordered = policies.standing.sorted { left, right in
             let one = left.document

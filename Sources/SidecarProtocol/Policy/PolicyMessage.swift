@@ -1,5 +1,5 @@
-// What two holders of a policy say to each other: sidecars inside their session, a sidecar and its node,
-// nodes of two hosts, and `mesh policy apply` and a node.
+// Messages that spread a policy between two parties: sidecars inside their session, a sidecar and its node, nodes of
+// two hosts, and `mesh policy apply` and a node.
 //
 // Each states its head; who has the older one asks for the newer, part by part, since a policy may be
 // larger than a record. A request is answered by several parts, so that a long policy takes few turns.

@@ -1,4 +1,4 @@
-// What is refused when a policy is written: rules that can never match, or never count.
+// A mistake that is refused when a policy is written: rules that can never match, or never count.
 //
 // A reader takes such a policy nevertheless, since none of it does harm; whoever signs one is told.
 

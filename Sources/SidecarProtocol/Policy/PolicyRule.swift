@@ -1,4 +1,4 @@
-// One rule of a policy, and when it matches.
+// A rule of a policy, and when it matches.
 
 import Identity
 import Primitives
@@ -12,13 +12,13 @@ package struct PolicyRule: Hashable, Sendable {
         package var name: String { self == .allow ? "allow" : "deny" }
     }
 
-    /// One end of a flow. All of what is stated must hold.
+    /// The conditions on one end of a flow. All must hold.
     package struct Party: Hashable, Sendable {
-        /// One of these; a whole namespace is `namespace/*`, everybody `*/*`.
+        /// The name must match one of these; a whole namespace is `namespace/*`, everybody `*/*`.
         package var patterns: [IdentityPattern]
         /// All of these, as the certificate states them.
         package var labels: [String: String] = [:]
-        /// One of these, as `VersionPrefix` means them; nil: any.
+        /// The version must match one of these, as a `VersionPrefix`; nil: any.
         package var versions: [String]?
         /// SHA-256 of the executable, one of these; nil: any.
         package var executables: [[UInt8]]?
@@ -61,7 +61,7 @@ package struct PolicyRule: Hashable, Sendable {
     package var name: String
     package var from: Party
     package var to: Party
-    /// One of these; nil: any.
+    /// The port must be one of these; nil: any.
     package var ports: [UInt16]?
     package var `protocol`: FlowProtocol?
     /// The callee's certificate grants one of these; nil: any.
@@ -79,7 +79,7 @@ package struct PolicyRule: Hashable, Sendable {
     }
 }
 
-/// Who stands at one end of a flow, by its certificate.
+/// The workload at one end of a flow, as its certificate describes it.
 package struct PolicySubject: Hashable, Sendable {
     package var workload: WorkloadName
     package var labels: [String: String] = [:]
@@ -107,7 +107,7 @@ package struct PolicySubject: Hashable, Sendable {
     }
 }
 
-/// What a policy is asked.
+/// The flow or channel that a policy is asked about.
 package struct PolicyQuestion: Hashable, Sendable {
     package var from: PolicySubject
     package var to: PolicySubject
@@ -155,7 +155,7 @@ extension PolicyRule {
     private func covers(_ channel: PolicyQuestion.Channel?, by patterns: [String]) -> Bool {
         switch channel {
         case nil: false
-        // One that is denied leaves the others.
+        // Denying one channel leaves the others allowed.
         case .any: action == .allow || patterns.contains("*")
         case .named(let name): patterns.contains { GlobPattern(Array($0.utf8)).matches(name) }
         }

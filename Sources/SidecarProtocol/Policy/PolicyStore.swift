@@ -21,7 +21,7 @@ package struct PolicyStore: Sendable {
     package enum Change: Hashable, Sendable {
         /// The highest from now on; others may stand beside it.
         case adopted
-        /// It stands beside what is held already.
+        /// The policy is in force beside those already held.
         case conflict
         /// Held already, or nothing new.
         case known
@@ -57,7 +57,7 @@ package struct PolicyStore: Sendable {
     /// Epoch 0 before any policy.
     package var head: PolicyHead { current?.head ?? .initial(of: domain) }
 
-    /// One, or several that stand beside each other.
+    /// The heads of all held policies; several if they are concurrent.
     package var heads: [PolicyHead] { policies.isEmpty ? [head] : policies.map(\.head) }
 
     package var isFrozen: Bool { rival != nil }
@@ -153,7 +153,7 @@ package struct PolicyStore: Sendable {
     /// Whether `next`, of a higher epoch, takes the place of `earlier`, which is held.
     private func replaces(_ next: SignedPolicy, _ earlier: SignedPolicy) -> Bool {
         if next.knows(earlier) { return true }
-        // One of an earlier release replaces the highest that there was.
+        // A policy of an earlier release replaces the highest that there was.
         return !next.document.hasLedger
             && policies.count { $0.document.epoch >= earlier.document.epoch } == 1
     }

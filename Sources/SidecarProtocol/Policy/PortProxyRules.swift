@@ -1,12 +1,12 @@
-// What comes in from outside the mesh, and by which rule: a value that the sidecar's port proxy decides by on a thread of
-// its own, for each connection and again whenever it changes.
+// The rules for outside clients: a value that the sidecar's port proxy decides by on a thread of its own, for each
+// connection and again whenever it changes.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct PortProxyRules: Hashable, Sendable {
-    /// One line of `publish`, with what stands against everybody at this moment.
+    /// A line of `publish`, with the current decision that applies to all clients.
     package struct Entry: Hashable, Sendable {
         package var publication: Publication
         package var decision: Decision
@@ -55,11 +55,11 @@ package struct PortProxyRules: Hashable, Sendable {
 }
 
 extension Decision {
-    /// What holds for clients of a port that a reload has taken away.
+    /// The decision for clients of a port that a reload has taken away.
     package static let unpublished = Decision.deny("published no more")
 }
 
-/// What became of a client from outside.
+/// The port proxy's report on an outside client.
 package struct PortProxyReport: Hashable, Sendable {
     package enum Event: Hashable, Sendable {
         case opened

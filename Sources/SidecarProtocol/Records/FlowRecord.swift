@@ -2,7 +2,7 @@ import Identity
 import Primitives
 import Workloads
 
-/// One line of a records file.
+/// A line of a records file.
 package struct FlowRecord: Hashable, Sendable {
     package enum Event: String, Hashable, Sendable {
         case open, minute, close, denied, refused
@@ -10,7 +10,7 @@ package struct FlowRecord: Hashable, Sendable {
         case repeated
     }
 
-    /// What the workload asked for that is no flow: a name, or a port where nobody listens.
+    /// A request of the workload that isn't a flow: a name, or a port without a listener.
     package struct Attempt: Hashable, Sendable {
         /// `web.mesh`, `web.mesh:81` or `example.com`.
         package var name: String

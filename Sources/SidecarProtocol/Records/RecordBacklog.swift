@@ -79,7 +79,7 @@ package struct RecordBacklog: Sendable {
         judge()
     }
 
-    /// What was handed out and won't be tried again.
+    /// Counts as lost the records that were handed out and won't be retried.
     package mutating func abandon(_ records: ArraySlice<FlowRecord>) {
         guard let first = records.first, let last = records.last else { return }
         takenCount = max(0, takenCount - records.count)

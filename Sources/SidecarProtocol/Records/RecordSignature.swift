@@ -1,4 +1,4 @@
-// Who wrote the records of flows: what a signature line says, and when one is due.
+// Signatures of flow records: what a signature line says, and when one is due.
 //
 // Theory of operation
 //
@@ -14,7 +14,7 @@
 import Identity
 import Primitives
 
-/// What one signature line states. Its instance, incarnation and time are the line's own members.
+/// The statement in a signature line. Its instance, incarnation and time are the line's own members.
 package struct RecordSignature: Hashable, Sendable {
     /// Why it stands where it stands.
     package enum Mark: String, Hashable, Sendable, CaseIterable {
@@ -87,7 +87,7 @@ package struct RecordSigner: Sendable {
         certificates = ([credential.certificate] + credential.chain).map(\.encoded)
     }
 
-    /// What must be signed before another line is written.
+    /// The signature that is due before another line is written.
     package var markDue: RecordSignature.Mark? {
         guard key != nil else { return nil }
         if !hasBegun { return .begin }

@@ -1,4 +1,4 @@
-// What a workload tried and didn't get: each refusal once on record, and its repetitions counted.
+// A workload's refused attempts: each refusal once on record, and its repetitions counted.
 
 import Primitives
 

@@ -1,4 +1,4 @@
-// What would have allowed a refusal: the line of which workload's configuration.
+// Advice for a refusal: which line in which workload's configuration would allow it.
 
 import Identity
 import Primitives

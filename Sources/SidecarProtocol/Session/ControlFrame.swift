@@ -1,4 +1,4 @@
-// What two sidecars say to each other inside a session, beside the bytes of flows.
+// Control frames between two sidecars, which share a session with the bytes of flows.
 
 import Identity
 import Primitives
@@ -22,7 +22,7 @@ package struct FlowOpen: Hashable, Sendable {
     }
 }
 
-/// What the callee's sidecar says of a stream whose bytes it has passed on by itself.
+/// The report of the callee's sidecar on a stream whose bytes it has forwarded by itself.
 package struct FlowAccount: Hashable, Sendable {
     /// The caller's program had ended its half.
     package var hasCallerEnded: Bool
@@ -35,7 +35,7 @@ package struct FlowAccount: Hashable, Sendable {
     }
 }
 
-/// What the caller's `calls` name of this callee.
+/// The ports of this callee that the caller's `calls` name.
 package enum CallInterest: Hashable, Sendable {
     case anyPort
     case ports([UInt16])
@@ -70,7 +70,7 @@ package struct Verdicts: Hashable, Sendable {
     package var head: PolicyHead
     package var decisionEpoch: UInt64
     package var ports: [Port]
-    /// What earlier versions don't say.
+    /// Nil from earlier versions.
     package var load: InstanceLoad?
     /// The caller's question that this is the answer to.
     package var question: UInt64?

@@ -1,8 +1,8 @@
 import Identity
 import Primitives
 
-/// What a sidecar proves itself with towards peers that dial it: its newest credential, and each
-/// replaced one until its own leaf ends, since an announcement that names an old key may still be about.
+/// The credentials that a sidecar presents to peers that dial it: its newest credential, and each replaced one until
+/// its own leaf ends, since an announcement that names an old key may still be about.
 ///
 /// One event loop owns it; all accepted links share it.
 package final class CredentialSource {
@@ -43,7 +43,7 @@ package final class CredentialSource {
         }
     }
 
-    /// One's own leaf ends at its not-after exactly.
+    /// Our own leaf ends at its not-after exactly.
     private func prune(at now: WallTime) {
         replaced.removeAll { $0.certificate.notAfter <= now }
         if replaced.count > Limits.replacedCredentialsMaximum {

@@ -40,7 +40,7 @@ package struct FirstFlightGate: Sendable {
     }
 }
 
-/// What a right first flight shows: for whom it is, and a tag with a key of theirs.
+/// The keys that recognize a valid first flight by its addressee and its tag.
 package struct FirstFlightKeys: Sendable {
     private struct Goal: Hashable {
         let pattern: Preamble.Pattern

@@ -11,7 +11,7 @@ import Primitives
 
 package enum FrameType: UInt8, Hashable, Sendable {
     case data = 0x01
-    /// One datagram, never split.
+    /// A single datagram, never split.
     case datagram = 0x02
     /// The sender's half of the stream has ended.
     case end = 0x03
@@ -24,7 +24,7 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case verdicts = 0x11
     case head = 0x12
     case goodbye = 0x13
-    /// What replicas of one workload's state say to each other; see StateGossip.
+    /// A message between replicas of one workload's state; see StateGossip.
     case state = 0x14
     case ping = 0x20
     case pong = 0x21
@@ -42,13 +42,13 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case port = 0x82
     /// A descriptor comes with these bytes: the connection that the stream is about. Between sidecars of one host.
     case socket = 0x83
-    /// What only the callee's sidecar can know of such a stream, before it ends it.
+    /// Facts that only the callee's sidecar can know of such a stream, before it ends it.
     case account = 0x84
 }
 
 package struct FrameHeader: Hashable, Sendable {
     package static let byteCount = 7
-    /// What fits a record beside its length, the header and the tag.
+    /// The largest body that fits a record beside its length, the header and the tag.
     package static let bodyBytesMaximum =
         Limits.recordBytesMaximum - 2 - byteCount - AEAD.tagByteCount
 
@@ -75,7 +75,7 @@ package struct FrameHeader: Hashable, Sendable {
     func withBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result
     ) throws(Failure) -> Result {
-        // One word of 8 bytes, of which the last 7 are the header.
+        // A word of 8 bytes, of which the last 7 are the header.
         let word =
             UInt64(type) << 48 | UInt64(stream.number) << 16 | UInt64(UInt16(truncatingIfNeeded: count))
         var bytes = word.bigEndian
@@ -89,7 +89,7 @@ package struct FrameHeader: Hashable, Sendable {
 ///
 /// Small frames of all streams gather here during a turn of the event loop, and leave in one record.
 struct PendingFrames {
-    /// One record's worth: where its plaintext ends in `bytes`.
+    /// A pending record: where its plaintext ends in `bytes`.
     struct Record {
         var end: Int
         /// The frame that ends it was the last under the sending key.
@@ -103,7 +103,7 @@ struct PendingFrames {
 
     var isEmpty: Bool { bytes.isEmpty }
 
-    /// What they take on the wire.
+    /// The frames' size on the wire.
     var sealedByteCount: Int { bytes.count + records.count * (2 + AEAD.tagByteCount) }
 
     /// Room in `bytes` that is kept for the next turn; more is given back.
@@ -130,7 +130,7 @@ struct PendingFrames {
         body.withUnsafeBytes { append(type, stream, $0) }
     }
 
-    /// What comes after goes under the next key.
+    /// Later frames are sealed under the next key.
     mutating func endKey() { records[records.count - 1].endsKey = true }
 
     mutating func removeAll() {

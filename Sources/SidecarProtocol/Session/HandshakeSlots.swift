@@ -1,4 +1,4 @@
-// Who may be connected without having proved anything: a listener's defence against unauthenticated peers.
+// Slots for connections that haven't finished a handshake: a listener's defence against unauthenticated peers.
 //
 // Theory of operation
 //
@@ -49,7 +49,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     package enum Verdict: Equatable {
         /// Close these, and go on.
         case enters(closing: [Connection])
-        /// Its source comes too often: close it.
+        /// The source connects too often: close the connection.
         case tooOften
     }
 
@@ -100,7 +100,7 @@ package struct HandshakeSlots<Connection: Hashable> {
         return closing
     }
 
-    /// Its first flight has come, and its tag is right.
+    /// The connection's first flight has come, and its tag is right.
     ///
     /// - Returns: the one that has to go.
     package mutating func beginHandshake(_ connection: Connection) -> Connection? {
@@ -134,7 +134,7 @@ package struct HandshakeSlots<Connection: Hashable> {
         return silent.map(\.connection)
     }
 
-    /// It is established, or closed.
+    /// The connection is established, or closed.
     ///
     /// - Returns: whether it had a slot until now.
     @discardableResult

@@ -106,7 +106,7 @@ package struct NodeSession {
         return false
     }
 
-    /// What is to go on the wire now.
+    /// The bytes to send now.
     package mutating func takeOutput() -> [UInt8] {
         defer { output = [] }
         return output
@@ -294,7 +294,7 @@ extension NodeSession {
         do { return try state.writeMessage(payload: payload) } catch { throw .handshake(error) }
     }
 
-    /// Who the peer is, if it is another host of our domain.
+    /// The peer's identity, if it is another host of our domain.
     private mutating func verify(
         _ proof: PeerProof, _ state: HandshakeState, at now: Now
     ) throws(SessionError) -> VerifiedIdentity {
@@ -331,7 +331,7 @@ extension NodeSession {
         peerIssuer = verified.chain.issuer
         phase = .established
         lastHeard = now.monotonic
-        // Its end may lie millennia ahead: the hour is shorter, and no number runs over.
+        // The certificate may expire in millennia: capping at the rekey interval avoids an overflow.
         let last = verified.validUntil + Limits.peerClockSkew
         let hour = now.wall + Limits.rekeyInterval
         let life = max(min(last, hour).milliseconds, now.wall.milliseconds) &- now.wall.milliseconds

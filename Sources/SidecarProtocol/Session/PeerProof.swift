@@ -1,4 +1,4 @@
-// What each side shows of itself in a handshake: message 2 (the responder's) and message 3.
+// Each side's proof of identity in a handshake: message 2 (the responder's) and message 3.
 
 import Identity
 import Primitives
@@ -9,7 +9,7 @@ import Primitives
 struct PeerProof {
     var versions: ClosedRange<UInt8>
     var certificate: [UInt8]
-    /// Its issuer's.
+    /// The issuer's certificate.
     var issuer: [UInt8]
     var ciphers: RecordCiphers
     /// See `HybridAgreement`.
@@ -56,7 +56,7 @@ struct PeerProof {
         } catch { throw .handshakePayload(error) }
     }
 
-    /// Who the peer is, once its certificate is known to be of our domain, in force, and the handshake's own.
+    /// The peer's identity, once its certificate is known to be of our domain, in force, and the handshake's own.
     ///
     /// - Parameters:
     ///   - staticKey: the key that the handshake proved.

@@ -12,7 +12,7 @@ package struct RecordCiphers: OptionSet, Hashable, Sendable {
     /// Those that this processor has instructions for. Without them ChaChaPoly is the quicker one.
     package static var ofThisProcessor: RecordCiphers { NoiseCipher.aesGCM.isAvailable ? .aesGCM : [] }
 
-    /// What two sides use once each knows the other's.
+    /// The cipher that both sides use once each knows the other's set.
     func choice(with other: RecordCiphers) -> NoiseCipher {
         intersection(other).contains(.aesGCM) ? .aesGCM : .chaChaPoly
     }

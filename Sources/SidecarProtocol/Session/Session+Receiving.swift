@@ -3,7 +3,7 @@ import Primitives
 import Workloads
 
 extension Session {
-    /// What comes before a record's ciphertext.
+    /// The length prefix before a record's ciphertext.
     package static let recordLengthByteCount = 2
 
     /// The length of the first flight, message or record that begins with these bytes, or nil while too
@@ -57,7 +57,7 @@ extension Session {
         }
     }
 
-    /// What comes next in an opened record; nil at its end. Whatever was pending otherwise comes first.
+    /// The next event of an opened record; nil at its end. Events that were already pending come first.
     ///
     /// - Parameter cursor: 0 for a new record.
     package func nextEvent(
@@ -116,7 +116,7 @@ extension Session {
         case .rekey3: try readRekey3(body, isLast: range.upperBound == plaintext.count, at: now)
         case .rekeyed: try readRekeyed(isLast: range.upperBound == plaintext.count, at: now)
         case .open where FlowOpen.asksForUnknownProtocol(body):
-            // Its stream is refused, and the others go on.
+            // This stream is refused, and the others go on.
             try begin(header.stream)
             ControlFrame.reset(header.stream, .unreachable).encode(into: &pending)
         case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .port, .socket, .account,
@@ -140,7 +140,7 @@ extension Session {
             return .control(frame)
         case .port(let id, _): return try stream(id) == nil ? nil : .control(frame)
         case .accepted(let id), .account(let id, _): return try stream(id) == nil ? nil : .control(frame)
-        // Its descriptor has come, whatever has become of the stream.
+        // The frame's descriptor has come, whatever has become of the stream.
         case .socket(let id):
             _ = try stream(id)
             return .control(frame)

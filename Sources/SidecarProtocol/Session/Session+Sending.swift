@@ -14,7 +14,7 @@ extension Session {
 
     static let recordOverhead = 2 + FrameHeader.byteCount + AEAD.tagByteCount
 
-    /// What `flush` will write.
+    /// The number of bytes that `flush` will write.
     package var flushByteCount: Int {
         rawOutput.count + (isEstablished ? pending.sealedByteCount : 0)
     }

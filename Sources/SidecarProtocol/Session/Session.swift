@@ -40,12 +40,12 @@ package final class Session {
     var phase: Phase
     let isInitiator: Bool
     let versions: ClosedRange<UInt8>
-    /// What records may use beside ChaChaPoly.
+    /// The ciphers that records may use beside ChaChaPoly.
     let ciphers: RecordCiphers
     let hybrid: HybridAgreement
     /// A fresh ephemeral key pair for each handshake; used once.
     let makeEphemeral: () -> X25519KeyPair
-    /// What we prove ourselves with in the next handshake.
+    /// Our credential for the next handshake.
     var credential: Credential
     let credentials: CredentialSource?
 
@@ -54,7 +54,7 @@ package final class Session {
     /// Whether its keys depend on ML-KEM, too.
     package internal(set) var isHybrid = false
     var transport: NoiseTransport?
-    /// What we proved ourselves with in the newest handshake.
+    /// Our credential in the latest handshake.
     var own: Credential?
     var nextSend: CipherState?
     var rekey = RekeyState.idle
@@ -195,7 +195,7 @@ package final class Session {
         }
     }
 
-    /// What the workload has yet to take of what arrived, in bytes.
+    /// Bytes that have arrived and that the workload hasn't taken yet.
     package func waitingByteCount(on id: StreamID) -> Int {
         streams[id.number]?.window.waitingByteCount ?? 0
     }

@@ -1,7 +1,7 @@
 import Identity
 
-/// What the frames of a record mean to the shell. Payload stays where the record was opened to; an event
-/// says where it lies.
+/// An event for the shell, from the frames of a record. Payload stays where the record was opened to; an event says
+/// where it lies.
 package enum SessionEvent: Sendable {
     indirect case established(SessionPeer)
     /// The peer has proved itself again; keys have changed.
@@ -20,7 +20,7 @@ package enum SessionEvent: Sendable {
     case answered(ping: UInt64)
 }
 
-/// What became of a payload that was to be sent.
+/// The result of sending a payload.
 package enum SendOutcome: Hashable, Sendable {
     /// `taken` bytes of the payload are on their way, the rest has no credit yet; `written` bytes were
     /// written to the output (small payloads wait for `flush`).
@@ -31,7 +31,7 @@ package enum SendOutcome: Hashable, Sendable {
     case gone
 }
 
-/// What a session has done so far.
+/// A session's running totals.
 package struct SessionCounters: Hashable, Sendable {
     package var recordsSent: UInt64 = 0
     package var recordsReceived: UInt64 = 0

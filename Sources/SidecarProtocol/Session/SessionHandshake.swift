@@ -16,13 +16,13 @@
 import Identity
 import Primitives
 
-/// What both sides have when it is over.
+/// The keys and identities that each side has after the handshake.
 struct HandshakeResult {
     var transport: NoiseTransport
     var peer: VerifiedIdentity
     /// Number of the trust bundle that stands by the peer.
     var bundle: UInt64
-    /// What we proved ourselves with.
+    /// The credential that we presented.
     var own: Credential
     /// Whether the keys depend on ML-KEM, too.
     let isHybrid: Bool

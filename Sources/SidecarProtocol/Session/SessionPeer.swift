@@ -4,7 +4,7 @@ import Primitives
 /// The other end of an established session.
 package struct SessionPeer: Sendable {
     package var certificate: Certificate
-    /// What signed `certificate`.
+    /// The issuer that signed `certificate`.
     package var issuer: Certificate
     /// The first of the not-afters of leaf, issuer and root, without skew.
     package var validUntil: WallTime

@@ -1,7 +1,7 @@
 import Identity
 import Primitives
 
-/// One stream of a session, as one end sees it: permit, credit in both directions, and what has ended.
+/// A stream of a session, as one end sees it: permit, credit in both directions, and what has ended.
 ///
 /// A class, since the session looks one up a frame and changes several of its fields.
 final class SessionStream {
@@ -13,7 +13,7 @@ final class SessionStream {
     var window = ReceiveWindow()
     var hasSentEnd = false
     var hasReceivedEnd = false
-    /// What came before the stream was attached.
+    /// Payload that came before the stream was attached.
     var held: HeldPayload?
 
     init(id: StreamID, isDatagram: Bool, permit: FlowPermit?) {
@@ -62,7 +62,7 @@ struct ReceiveWindow {
     }
 
     private(set) var byteCount = Limits.streamWindowInitialBytes
-    /// What the peer may still send.
+    /// Bytes that the peer may still send.
     private(set) var credit = Limits.streamWindowInitialBytes
     /// Taken by the workload, and not returned as credit yet.
     private var taken = 0
@@ -70,7 +70,7 @@ struct ReceiveWindow {
     private var takenInEpoch = 0
     private var epochStart = MonotonicTime(nanoseconds: 0)
 
-    /// What has arrived and the workload hasn't taken.
+    /// Bytes that have arrived and that the workload hasn't taken.
     var waitingByteCount: Int { byteCount - credit - taken }
 
     /// By how much it has grown.
