@@ -18,7 +18,7 @@ package struct CanaryPair: Sendable {
 
     package let caller: Canary
     package let callee: Canary
-    /// What canary flows go to; another port stays permitted, so that the session stays wanted.
+    /// The port that canary flows go to; another port stays permitted, so that the session stays wanted.
     package static let port = ServicePort(1, .tcp)
     private static let otherPort: UInt16 = 2
 

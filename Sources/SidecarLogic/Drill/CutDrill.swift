@@ -33,7 +33,7 @@ package struct CutDrill: Sendable {
         case fail(String)
     }
 
-    /// What one canary flow went through.
+    /// The history of one canary flow.
     private struct Canary {
         var hasMoved = [false, false]
         var cutAt: [MonotonicTime?] = [nil, nil]
@@ -100,7 +100,7 @@ package struct CutDrill: Sendable {
             return .open(min(Limits.drillFlowsMaximum, wanted - samples.count))
         case .opening:
             guard !canaries.values.contains(where: { $0.cutAt != [nil, nil] }) else {
-                // It was too early: what the caller knew of its permission was old.
+                // The flows were opened too early: the caller's view of its permission was stale.
                 enter(.preparing, at: now)
                 return .wait
             }

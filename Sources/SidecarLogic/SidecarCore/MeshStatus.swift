@@ -1,4 +1,4 @@
-// What the admin socket shows of a sidecar's core.
+// The status of a sidecar's core, as the admin socket shows it.
 
 import Identity
 import Primitives
@@ -15,7 +15,7 @@ package struct MeshStatus {
         package var obstacle: String?
     }
 
-    /// One instance of a callee, as the caller chooses by it.
+    /// An instance of a callee, with the figures by which the caller chooses.
     package struct CalleeInstance {
         package var instance: InstanceID
         package var link: LinkID

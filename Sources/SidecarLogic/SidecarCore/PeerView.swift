@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 package struct PeerView: Sendable {
-    /// One port, as both ends would decide it now.
+    /// A port, as both ends would decide it now.
     package struct Port: Hashable, Sendable {
         package let port: ServicePort
         package let verdict: Verdicts.Verdict
@@ -50,7 +50,7 @@ package struct PeerView: Sendable {
     package let isSettled: Bool
     /// Nil until the callee has spoken.
     package let outbound: [Port]?
-    /// What of our `serves` it may call.
+    /// The ports of our `serves`, and whether the peer may call each.
     package let inbound: [Port]
     /// Why the last dial failed; nil once one has succeeded.
     package let problem: String?

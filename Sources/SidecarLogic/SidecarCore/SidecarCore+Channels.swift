@@ -38,7 +38,7 @@ extension SidecarCore {
         var sought: [ChannelRule] = []
         /// There was no room for an announcement.
         var hasLeftOut = false
-        /// What was last announced of the own program's.
+        /// The program's subscriptions, as last announced.
         var announced: [ChannelRule] = []
         var flowCount: UInt64 = 0
     }
@@ -120,7 +120,7 @@ extension SidecarCore {
         reach(listener: id)
     }
 
-    /// One that can't be reached gives way.
+    /// Evicts an unreachable subscriber if the table is full.
     private mutating func hasRoomForListener() -> Bool {
         guard channels.listeners.count >= Limits.channelListenersMaximum else { return true }
         let away = channels.listeners.filter { $0.value.flow == nil && $0.value.failures > 0 }
@@ -189,7 +189,7 @@ extension SidecarCore {
             return openChannels(to: id, on: link)
         }
         guard listener.link.flatMap({ links[$0] }) == nil, !isOwnCertificateOver else { return }
-        // Who is dialled as a callee has a session soon, and else is dialled here.
+        // An instance that is dialled as a callee has a session soon, and else is dialled here.
         let isDialled = callees.values.contains { $0.providers[id]?.link != nil }
         guard !isDialled else {
             return timers.set(.listener(id), at: now.monotonic + Limits.redialDelayMaximum)

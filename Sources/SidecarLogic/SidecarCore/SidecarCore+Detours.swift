@@ -59,7 +59,7 @@ extension SidecarCore {
         if case .diallingReplica? = replica.link.flatMap({ links[$0]?.phase }) { true } else { false }
     }
 
-    /// It is reached through a relay: perhaps the direct way is open again.
+    /// The replica is reached through a relay: perhaps the direct way is open again.
     mutating func seekReplica(_ peer: InstanceID) {
         guard let replica = replicas[peer], !isDialled(replica) else { return }
         dial(replica: peer, isDirect: true)
@@ -87,6 +87,6 @@ extension SidecarCore {
 extension Limits {
     /// Hosts that one dial asks to pass a call on, besides the relays that the callee names.
     static let detoursTried = 4
-    /// What a replica may owe a word before it is dialled again; doubled each time, until it speaks.
+    /// How long a replica may be silent before it is dialled again; doubled each time, until it answers.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
 }

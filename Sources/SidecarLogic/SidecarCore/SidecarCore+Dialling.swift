@@ -172,7 +172,7 @@ extension SidecarCore {
         connect(name)
     }
 
-    /// One whose time is over, or that can't be reached, gives way to one that comes.
+    /// Evicts an expired or unreachable instance if the table is full.
     private mutating func hasRoom(for name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
             return true

@@ -1,4 +1,4 @@
-// What the core asks its shell to do.
+// The actions that the core asks its shell to carry out.
 
 import Identity
 import Primitives
@@ -73,10 +73,10 @@ extension SidecarCore {
         /// Another replica of the own workload's state can be spoken to, or no longer; after `Input.stateBegan` only.
         case replicaUp(InstanceID)
         case replicaDown(InstanceID)
-        /// What it says.
+        /// A message from another replica.
         case replicated([UInt8], from: InstanceID)
         indirect case record(FlowRecord)
-        /// One line for the sidecar's log.
+        /// A line for the sidecar's log.
         case log(LogLevel, String)
         /// Everything is closed and recorded; the process may end.
         case stopped

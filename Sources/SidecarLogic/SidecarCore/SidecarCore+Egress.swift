@@ -1,4 +1,4 @@
-// What leaves the mesh, through the user-space stack.
+// Traffic that leaves the mesh, through the user-space stack.
 
 import Identity
 import Primitives
@@ -38,7 +38,7 @@ extension SidecarCore {
         if mayLeave {
             for range in grants { allow(range, until: egress.grants[range]?.until) }
         }
-        // It may have been meant for a workload.
+        // The name may have been meant for a workload.
         if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
             refused(name: NameQuestion(kind: .a, name: host))
         }
@@ -104,8 +104,8 @@ extension SidecarCore {
     /// New flows out of the mesh: on record only, and never of a workload whose certificate is revoked.
     package var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
 
-    /// One's own revocation ends what has left the mesh, too. A policy that takes it back, or a certificate
-    /// that it doesn't name, lets new flows out again.
+    /// Revocation of our own certificate ends egress flows, too. A policy that takes it back, or a certificate that it
+    /// doesn't name, lets new flows out again.
     mutating func adaptEgressToRevocation() {
         let wasRevoked = isEgressRevoked
         isEgressRevoked = authorizer.isOwnRevoked

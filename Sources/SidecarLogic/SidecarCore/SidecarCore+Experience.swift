@@ -1,4 +1,4 @@
-// What flows teach of the instances that have them: latency, load, failures.
+// Statistics of instances, gathered from their flows: latency, load, failures.
 
 import Identity
 import Primitives

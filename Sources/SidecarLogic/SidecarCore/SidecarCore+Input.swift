@@ -16,7 +16,7 @@ extension SidecarCore {
         case policy([UInt8])
         /// A signed beacon.
         case beacon([UInt8])
-        /// What `readPolicy` asked for.
+        /// The result of `readPolicy`.
         indirect case policyRead(Result<ReadPolicy, PolicyError>, as: PolicyHead)
         /// The node says something about policies; inside a session the same comes as a frame.
         indirect case nodePolicy(PolicyMessage)
@@ -70,7 +70,7 @@ extension SidecarCore {
         case deliveryFailed(FlowHandle, CloseReason)
         /// Both directions ended, or one side reset; the flow's permit holds the final counts.
         case flowEnded(FlowHandle, CloseReason)
-        /// What `lookUp` brought.
+        /// The result of `lookUp`.
         case lookedUp(String, NameLookup)
         /// The user-space stack opened, or refused, a flow out of the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)

@@ -24,7 +24,7 @@ extension SidecarCore {
     /// How an instance would take a flow, the best first.
     enum Availability: Int, Comparable {
         case open
-        /// Its program has yet to open the port.
+        /// The instance's program has yet to open the port.
         case starting
         case silent
         case down
@@ -71,7 +71,7 @@ extension SidecarCore {
             || callee.sessions.contains { links[$0]?.verdicts == nil || links[$0]?.peer?.hasAgreed != true }
     }
 
-    /// What a callee says of its ports: for each, the best word of its instances.
+    /// A callee's ports, each with the best verdict among its instances.
     func ports(of name: WorkloadName, version: VersionPrefix? = nil) -> [Verdicts.Port] {
         let spoken = (callees[name]?.sessions ?? []).filter { has(version, $0) }
             .compactMap { links[$0]?.verdicts?.ports }
@@ -114,7 +114,7 @@ extension SidecarCore {
         placeWaiting(for: name)
     }
 
-    /// Its program has opened none of its ports, and may be about to: who asks for the name has time.
+    /// Whether the callee has opened none of its ports, and may be about to. A name query can wait for that.
     func isStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty else {
             return false
@@ -132,7 +132,7 @@ extension SidecarCore {
 
     /// Whether all that `calls` names is open. Without ports there, only all instances together can tell.
     private func isContent(_ callee: Callee, _ name: WorkloadName) -> Bool {
-        // Who shares flows among versions has to know of all of them.
+        // Splitting flows among versions requires knowing all of them.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
         let open = ports(of: name).filter { $0.verdict == .allow && !$0.isStarting }
         return numbers.allSatisfy { number in open.contains { $0.port.port == number } }
@@ -204,7 +204,7 @@ extension SidecarCore {
                 log(.info, "an instance of \(flow.workload) leaves a flow unanswered, others are preferred")
             }
         }
-        // What has been sent to it can't go to another.
+        // Bytes already sent to one instance can't go to another.
         guard flow.isOffered else { return }
         var elsewhere = flow
         elsewhere.refusals.insert(link)

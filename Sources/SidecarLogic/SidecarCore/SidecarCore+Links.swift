@@ -95,7 +95,7 @@ extension SidecarCore {
         replace(loser, by: winner)
     }
 
-    /// What the callee said on `old` holds until it speaks on `new`: listeners stay open.
+    /// The callee's verdicts on `old` hold until it sends some on `new`: listeners stay open.
     private mutating func replace(_ old: LinkID, by new: LinkID) {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
         let said = links[old]?.verdicts
@@ -214,7 +214,7 @@ extension SidecarCore {
             refreshListeners(of: name)
             connect(name)
         }
-        // What was only asked for goes to another instance, or waits for the next session.
+        // A flow that was only offered goes to another instance, or waits for the next session.
         for flow in offered { move(flow, reason, tellPeer: false) }
         if let name = dialled?.name ?? link.peer?.workload { settle(name) }
         decideReplicas()
@@ -361,12 +361,12 @@ extension SidecarCore {
             redecide()
         }
         answered(verdicts.question, by: id, name)
-        // One that takes nothing leaves room for another.
+        // An instance that takes nothing leaves room for another.
         if isUseless(id) { connect(name) }
         settle(name)
     }
 
-    /// One record a denied port, session and decision epoch.
+    /// Writes one record per denied port, session and decision epoch.
     private mutating func recordDenied(
         _ port: ServicePort, rule: String, on id: LinkID, _ direction: FlowDirection, epoch: UInt64
     ) {

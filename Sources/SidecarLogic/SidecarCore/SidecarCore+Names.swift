@@ -31,7 +31,7 @@ extension SidecarCore {
             }
             let asked = addresses?.v4(of: address)
             let workload = asked.flatMap { addresses?.workload(at: $0) }
-            // Who asks so mostly wants to know next whether the name has that very address.
+            // A reverse lookup is usually followed by a check that the name has that same address.
             if let workload, let asked, callers[workload] != nil { callers[workload] = asked }
             let version = asked.flatMap { addresses?.version(at: $0) }
             let answer = workload.map {
@@ -231,8 +231,8 @@ extension SidecarCore {
 
     private func wantedListeners(of callee: Callee, _ name: WorkloadName) -> Set<ServicePort> {
         if hasSpoken(name) {
-            // Who names no port is told by its first connection that nobody listens yet; else it would wait. A port
-            // that was open stays so while another instance starts.
+            // A caller that names no port is told by its first connection that nobody listens yet; else it would wait.
+            // A port that was open stays so while another instance starts.
             let said = ports(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))

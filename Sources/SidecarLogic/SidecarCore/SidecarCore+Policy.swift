@@ -23,13 +23,13 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    /// Who may have a policy that this sidecar lacks.
+    /// A peer that may have a policy that this sidecar lacks.
     enum PolicyPeer: Hashable, Sendable {
         case node
         case link(LinkID)
     }
 
-    /// What is stated to peers.
+    /// The policy heads that are stated to peers.
     var policyHeads: [PolicyHead] { authorizer.heads }
 
     /// For records and verdicts.
@@ -304,8 +304,8 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// What a renewed certificate's newer policy may take to arrive before everything is closed.
+    /// How long a renewed certificate's newer policy may take to arrive before everything is closed.
     package static let policyArrivalDuration = MonotonicTime.Duration.seconds(2)
-    /// What it may take longer, once, where it has come and is being read.
+    /// A single extension of that time, if the policy has arrived and is being parsed.
     package static let policyReadingDuration = MonotonicTime.Duration.seconds(5)
 }

@@ -11,15 +11,15 @@ extension WorkloadConfiguration {
         serves.contains(.any) || network.lastPorts.keys.contains { $0.protocol == .udp }
     }
 
-    /// What is served of that on which the program listens.
+    /// The ports that are served, among those on which the program listens.
     func served(of listeners: [ProgramListener]) -> [ServicePort] {
         guard !serves.isEmpty else {
             return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
         }
         let named = servesNamed + listeners.map(\.port).filter(isInRange)
         guard serves.contains(.any) else { return Set(named).sorted() }
-        // What a program opens on 127.0.0.1 beside a port for others isn't meant for others; nor is anything there in a
-        // container, for which programs of images are made.
+        // A port that a program opens on 127.0.0.1 beside a port for others isn't meant for others; nor is anything
+        // there in a container, for which programs of images are made.
         let isLocal = image.name.isEmpty && listeners.allSatisfy { $0.isLocal || $0.mayBeClient }
         let open = listeners.filter { $0.mayBeClient ? !$0.isLocal : $0.isLocal == isLocal }
         return Set(open.map(\.port) + named).sorted()
@@ -47,7 +47,7 @@ package struct ProgramListener: Hashable, Sendable {
 }
 
 extension SidecarCore {
-    /// What callers can be let to, named or found.
+    /// The ports that callers may be allowed to use, configured or discovered.
     package var serves: [ServicePort] { authorizer.serves }
 
     /// The program runs, and listens there.

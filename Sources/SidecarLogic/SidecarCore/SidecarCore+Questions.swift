@@ -17,7 +17,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// What the shell holds for one callee.
+    /// The connections and datagrams that the shell holds for one callee.
     struct HeldDials {
         struct Dial {
             var id: HeldDialID
@@ -90,7 +90,7 @@ extension SidecarCore {
         }
     }
 
-    /// It has answered, or is gone.
+    /// The instance has answered, or is gone.
     mutating func noAnswerComes(from id: LinkID, _ name: WorkloadName) {
         guard callees[name]?.held.awaited.remove(id) != nil, callees[name]?.held.awaited.isEmpty == true
         else {
@@ -138,6 +138,6 @@ extension Limits {
     package static let heldDialsMaximum = 1_024
     /// How long they wait for a callee that says nothing: as long as a program may take to open its first port.
     static let questionDuration = startTimeout
-    /// What an earlier release is given to look, after it has said what it knew.
+    /// The time that an earlier release is given to look, after it has said what it knew.
     static let secondAnswerDuration = MonotonicTime.Duration.milliseconds(20)
 }

@@ -106,7 +106,7 @@ extension SidecarCore {
         return nil
     }
 
-    /// One has led to a session: the others would only lead to a second one.
+    /// An attempt has led to a session: the others would only lead to a second one.
     mutating func endAttempts(besides id: LinkID, to instance: InstanceID, of name: WorkloadName) {
         callees[name]?.providers[instance]?.requests = 0
         timers.remove(.call(name, instance))
@@ -238,7 +238,7 @@ extension Limits {
     /// A dial that has led to nothing for so long: the callee is asked to connect. Doubled twice each time.
     static let callTimeout = MonotonicTime.Duration.milliseconds(250)
     static let callPauseMaximum = MonotonicTime.Duration.seconds(60)
-    /// What a call back is given before a relay is tried; without one relays have their turn after `callTimeout`.
+    /// The time that a call back is given before a relay is tried; without one relays have their turn after `callTimeout`.
     static let relayTimeout = MonotonicTime.Duration.milliseconds(1_000)
     /// How often a direct way is looked for, where there is a relayed one: doubled each time.
     static let betterWayPause = MonotonicTime.Duration.seconds(5)

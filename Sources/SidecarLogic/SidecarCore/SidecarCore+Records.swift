@@ -1,4 +1,4 @@
-// What is written down of a flow, at both of its ends.
+// Flow records, which both ends of a flow write.
 
 import Identity
 import Primitives

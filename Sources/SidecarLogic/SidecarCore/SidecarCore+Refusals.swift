@@ -1,5 +1,5 @@
-// What the workload tried and the mesh has no flow for: names that nothing lets it have, and ports that
-// nobody listens on. Each is on record once, with the line that would allow it.
+// The workload's attempts that never become flows: names that it may not resolve, and ports that nobody listens on.
+// Each is on record once, with the line that would allow it.
 
 import Identity
 import Primitives
@@ -76,7 +76,7 @@ extension SidecarCore {
         switch verdict.verdict {
         case .deny: return verdict.rule
         case .down: return Remedy.down
-        // It has just been opened, or is about to be.
+        // The port has just been opened, or is about to be.
         case .allow: return verdict.isStarting ? Remedy.down : Remedy.notReached
         }
     }

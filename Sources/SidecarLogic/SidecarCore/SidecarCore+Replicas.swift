@@ -33,7 +33,7 @@ extension SidecarCore {
         /// Dials beside its session, since it has spoken last.
         var dialsBeside: UInt64 = 0
         var awaySince: MonotonicTime?
-        /// It is to be dialled, and there are too many sessions.
+        /// The replica waits to be dialled, since there are too many sessions.
         var isWaiting = false
     }
 
@@ -57,7 +57,7 @@ extension SidecarCore {
             provider.certificate.contents.replica?.group == credential?.certificate.contents.replica?.group
         else { return }
         let known = replicas[id]?.provider.announcement
-        // What is told again isn't an update, nor does it live longer for that.
+        // A repeated announcement isn't an update, and doesn't extend its lifetime.
         if let known, known == provider.announcement || known.supersedes(provider.announcement) { return }
         if known == nil { makeRoomForReplica() }
         replicas[id, default: Replica(provider: provider)].provider = provider
@@ -74,7 +74,7 @@ extension SidecarCore {
         }
     }
 
-    /// Whoever hasn't been reached for the longest gives way to one that comes.
+    /// Evicts the unconnected replica with the most failures if the table is full.
     private mutating func makeRoomForReplica() {
         guard replicas.count >= knownReplicasMaximum else { return }
         let idle = replicas.filter { $0.value.link == nil && reachedReplicas[$0.key] == nil }
@@ -91,7 +91,7 @@ extension SidecarCore {
         return one.key.bytes.lexicographicallyPrecedes(other.key.bytes)
     }
 
-    /// Its session, if there still is one, ends by itself.
+    /// The replica's session, if there still is one, ends by itself.
     mutating func buryReplica(_ tombstone: Tombstone) {
         guard let replica = replicas[tombstone.instance],
             (try? tombstone.verify(certificate: replica.provider.certificate)) != nil,
@@ -143,7 +143,7 @@ extension SidecarCore {
         let awaySince = replica.awaySince ?? now.monotonic
         replica.awaySince = awaySince
         replicas[peer] = replica
-        // Who comes back after a moment is found at once, and who has been away for long after a part of that.
+        // A replica that returns soon is found at once; after a long absence, within a fraction of that time.
         let timeout = min((now.monotonic - awaySince) / 16, Limits.replicaRedialDelayMaximum)
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
@@ -262,7 +262,7 @@ extension SidecarCore {
             return close(id, .protocolError)
         }
         heardWord(of: peer, on: id)
-        // What comes before the state has heard of its speaker is said again.
+        // A message that arrives before the state knows its sender will be sent again.
         guard reachedReplicas[peer] != nil,
             links[id]?.replicaPermit?.admitReceived(message.count) == true
         else { return }
@@ -285,7 +285,7 @@ extension Limits {
     package static let replicaPeersMaximum = registeredHostsMaximum - 1
     /// Announcements of replicas that are kept, those of vanished ones among them.
     package static let knownReplicasMaximum = 4 * registeredHostsMaximum
-    /// What the higher of two instances gives the lower for its dial.
+    /// How long the instance with the higher id waits for the other one to dial.
     package static let replicaDialTimeout = MonotonicTime.Duration.seconds(1)
     /// A partition isn't over for replicas before they are dialled. So the pause between dials stays short at first, and
     /// then grows with the time for which the other has been away.

@@ -10,7 +10,7 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// What a callee's flows are led by.
+    /// The state by which flows to a callee are routed.
     struct CalleeRoutes {
         /// By instance and port; of those that are announced or connected.
         var experiences: [InstancePort: InstanceStatistics] = [:]
@@ -30,12 +30,12 @@ extension SidecarCore {
         var zone: Zone?
         /// The number by which this sidecar knows its caller.
         var number: UInt32?
-        /// What the instance last said of itself, with the flows that it has from here left out.
+        /// The load that the instance last reported; `others` excludes this sidecar's flows.
         var told: (load: InstanceLoad, others: Int, at: MonotonicTime)?
     }
 
     struct FlowRoute {
-        /// It was dialled by the name of a version.
+        /// Set if the flow was dialled by the name of a version.
         var version: VersionPrefix?
         /// Which share it falls into; the same wherever it has to go.
         var point: UInt64?

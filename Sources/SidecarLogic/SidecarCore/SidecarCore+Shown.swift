@@ -1,4 +1,4 @@
-// What is shown of a callee's instances: by `mesh ping`, `mesh status` and the metrics.
+// The status of a callee's instances, for `mesh ping`, `mesh status` and the metrics.
 
 import Identity
 import Primitives

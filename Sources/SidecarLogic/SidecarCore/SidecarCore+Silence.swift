@@ -17,20 +17,20 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// What is heard of a peer.
+    /// A peer's signs of life.
     struct Liveness {
         var heardAt = MonotonicTime(nanoseconds: 0)
         /// Since when a word is awaited; nil while none is.
         var awaitedSince: MonotonicTime?
-        /// It was asked to say something.
+        /// The peer was asked for a reply.
         var isAsked = false
         /// Of the session's flows, when it was looked last.
         var moved = Moved()
         /// How often its answer was waited for once more, behind what it is sent.
         var delays = 0
-        /// It was asked, and has said nothing.
+        /// The peer was asked, and hasn't replied.
         var isMute = false
-        /// It left a flow unanswered.
+        /// The peer left a flow unanswered.
         var isSilent = false
     }
 
@@ -114,7 +114,7 @@ extension SidecarCore {
         else { return }
         links[id]?.hearing.isMute = true
         if link.isRetired {
-            // It was mute before, and has let the last wait of `giveWay` pass.
+            // The session was mute before, and has let the last wait of `giveWay` pass.
             if link.hearing.isMute { cutUnanswered(on: link) }
             return endIfGone(id)
         }
@@ -214,6 +214,6 @@ extension Limits {
     /// How long a flow's session may say nothing until it is asked to, and how long then.
     static let wordDuration = MonotonicTime.Duration.milliseconds(300)
     static let wordTimeout = MonotonicTime.Duration.milliseconds(700)
-    /// What moves within that time where a path lives, and is full.
+    /// Bytes that move within that time on a live, saturated path.
     static let movingBytes: UInt64 = 65_536
 }

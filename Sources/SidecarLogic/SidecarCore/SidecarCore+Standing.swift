@@ -1,4 +1,4 @@
-// One's own standing: certificates and announcements.
+// This sidecar's own certificates and announcements.
 
 import Identity
 import Primitives
@@ -107,7 +107,7 @@ extension SidecarCore {
         }
     }
 
-    /// What is connected stays, and new flows go to other instances, or are refused.
+    /// While the program isn't ready, open flows stay, and new ones go to other instances or are refused.
     mutating func readiness(_ isReady: Bool) {
         guard isWithheld == isReady else { return }
         isWithheld = !isReady

@@ -62,7 +62,7 @@ extension SidecarCore {
             }
     }
 
-    /// Its address, given now where it had none; nil where nobody has the version, or there are too many names.
+    /// The version's address, given now where it had none; nil where nobody has the version, or there are too many names.
     mutating func address(of version: VersionPrefix, of name: WorkloadName) -> UInt32? {
         guard let callee = callees[name], isRun(version, of: name) else { return nil }
         if let known = callee.routes.versions[version] { return known.address }

@@ -87,12 +87,12 @@ package struct SidecarCore {
     var timers = TimerQueue<Timer, MonotonicTime>()
     var lastLink: UInt64 = 0
     var isStopping = false
-    /// What the policy says of versions, and chance for what it leaves open.
+    /// The policy's traffic splits, and randomness for the choices that they leave open.
     var splits: [WorkloadName: VersionShares] = [:]
     var chances: SeededRandom
     /// How many callers have been given a number.
     var callerCount: UInt32 = 0
-    /// Its runner says that callers aren't to find the program. A sidecar that takes over begins as if they were: the
+    /// The runner says that callers aren't to find the program. A sidecar that takes over begins as if they were: the
     /// program runs already.
     var isWithheld: Bool
     /// Callers have been told that another instance takes this one's place.
@@ -107,7 +107,7 @@ package struct SidecarCore {
     var earlyPolicy: [UInt8]?
     /// The shell can't keep records as they come.
     package internal(set) var isRecordingPressed = false
-    /// What the workload tried and didn't get.
+    /// The workload's refused attempts.
     package internal(set) var refusals = RefusalTable()
     /// The shell tells of connections that found no listener.
     var seesRefusedDials = false
@@ -120,9 +120,9 @@ package struct SidecarCore {
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
     /// Those of `gatewayPorts` at which the program listens.
     var openGatewayPorts: Set<ServicePort> = []
-    /// What the port proxy decides by.
+    /// The rules that the port proxy decides by.
     package internal(set) var portProxyRules = PortProxyRules()
-    /// What they were made of: the epoch of decisions, whether records were kept, and the newest beacon.
+    /// The inputs of those rules: the epoch of decisions, whether records were kept, and the newest beacon.
     private var portProxyBasis: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// Of the input that is being handled.
@@ -335,7 +335,7 @@ extension SidecarCore {
         var providers: [InstanceID: Provider] = [:]
         /// The sessions that flows may take, one an instance; where they are equal the first is taken.
         var sessions: [LinkID] = []
-        /// Its instances have said what they allow, or had their time to: nothing waits for more of them.
+        /// The callee's instances have said what they allow, or had their time to: nothing waits for more of them.
         var isSettled = false
         var listeners: Set<ServicePort> = []
         var queries: [QueryID] = []
@@ -376,7 +376,7 @@ extension SidecarCore {
         /// Where does the program listen?
         struct Question {
             var number: UInt64
-            /// It has been looked since it came.
+            /// The program's ports have been checked since the question came.
             var isSeen = false
         }
 
@@ -403,14 +403,14 @@ extension SidecarCore {
         var isRetired = false
         /// Number of the peer's trust bundle; nil until it says so, which the first version never does.
         var peerBundle: UInt64?
-        /// What the peer's `calls` name of us; nil until it says so.
+        /// Our ports that the peer's `calls` name; nil until it states them.
         var interest: CallInterest?
         /// The peer's, until it is answered.
         var question: Question?
         /// The peer has answered one by its number.
         var answersQuestions = false
         var sentVerdicts: Verdicts?
-        /// What the peer last said that it allows us; nil until it does.
+        /// The peer's latest verdicts on our calls; nil before the first.
         var verdicts: Verdicts?
         var hearing = Liveness()
         var ways = Ways()

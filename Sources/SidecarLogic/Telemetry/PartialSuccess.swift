@@ -1,4 +1,4 @@
-// What a collector says of a request that it took in part: an `ExportTraceServiceResponse` of OTLP 1.
+// A collector's response to a request that it took in part: an `ExportTraceServiceResponse` of OTLP 1.
 
 /// Spans that weren't taken, and why.
 package struct PartialSuccess: Hashable, Sendable {

@@ -4,12 +4,12 @@ import Primitives
 import SidecarProtocol
 
 package struct SpanQueue: Sendable {
-    /// What became of a request.
+    /// The outcome of a request.
     package enum Reply: Hashable, Sendable {
         case taken
         /// The collector is busy, or can't be reached: the same spans again, later.
         case later
-        /// It will never take these.
+        /// The collector will never accept these spans.
         case refused
     }
 

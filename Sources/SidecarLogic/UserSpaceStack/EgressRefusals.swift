@@ -43,7 +43,7 @@ struct EgressRefusals: Sendable {
         return .now(EgressReport(flow.flowProtocol, tuple, .refused(refusal, attempts: 1)))
     }
 
-    /// What has been counted for a second. A kind that wasn't tried again is forgotten.
+    /// Reports of the attempts that have been counted for a second. A kind that wasn't tried again is forgotten.
     mutating func due(at now: MonotonicTime) -> [EgressReport] {
         var reports: [EgressReport] = []
         for (kind, entry) in entries where now - entry.since >= Limits.stackRefusalTime {

@@ -1,4 +1,4 @@
-// What a frame of the TAP holds: Ethernet II (RFC 894), ARP (RFC 826), IPv4 (RFC 791).
+// The headers of the TAP's frames: Ethernet II (RFC 894), ARP (RFC 826), IPv4 (RFC 791).
 
 import Workloads
 
@@ -66,7 +66,7 @@ package struct IPv4Packet: Equatable, Sendable {
     package var destination: IPv4Address
     package var `protocol`: UInt8
     package var timeToLive: UInt8
-    /// What the packet carries, in the frame.
+    /// The payload's range in the frame.
     package var payload: Range<Int>
 
     static let headerCount = 20

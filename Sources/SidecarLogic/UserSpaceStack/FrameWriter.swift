@@ -37,7 +37,7 @@ package struct FrameWriter: Sendable {
             to: request.senderHardware, request.sender, ethernetTo: workload)
     }
 
-    /// What the workload would broadcast to say that it has `address`; libslirp learns it from this.
+    /// The ARP frame that the workload would broadcast to say that it has `address`; libslirp learns it from this.
     package func announcement(of address: IPv4Address) -> [UInt8] {
         arp(
             operation: 1, from: workload, address, to: HardwareAddress(number: 0), address,

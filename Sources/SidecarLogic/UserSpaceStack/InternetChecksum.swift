@@ -51,7 +51,7 @@ package struct InternetChecksum {
         return checksum.value
     }
 
-    /// What goes into the header. Over bytes that hold a right checksum it is 0.
+    /// The checksum for the header. Over bytes that hold a right checksum it is 0.
     package var value: UInt16 { ~InternetChecksum.fold(sum) }
 
     private static func fold(_ sum: UInt64) -> UInt16 {

@@ -1,4 +1,4 @@
-// What IPv4 packets carry: TCP (RFC 9293), UDP (RFC 768), ICMP (RFC 792).
+// The protocols that IPv4 packets carry: TCP (RFC 9293), UDP (RFC 768), ICMP (RFC 792).
 
 import Workloads
 

@@ -11,10 +11,10 @@
 import Primitives
 
 package enum SlirpClock {
-    /// What libslirp is told so long after the process's start, in nanoseconds.
+    /// libslirp's time at `elapsed` after the process's start, in nanoseconds.
     package static func reading(after elapsed: MonotonicTime.Duration) -> UInt64 {
         let slow = elapsed.nanoseconds / 5 * 4
-        // It takes 0 for "never".
+        // libslirp takes 0 for "never".
         return first + slow + slow / (count - leap) * leap
     }
 

@@ -1,5 +1,4 @@
-// What datagrams need beyond their addresses: the pieces of long ones put together, and answers that come
-// from another port than was asked.
+// Reassembly of fragmented datagrams, and answers that come from another port than was asked.
 
 import Identity
 import Primitives

@@ -245,7 +245,7 @@ extension StackGate {
 
     // MARK: From libslirp
 
-    /// What becomes of a frame that libslirp writes.
+    /// The verdict on a frame that libslirp writes.
     package enum FrameVerdict: Equatable, Sendable {
         case pass
         case drop

@@ -177,7 +177,7 @@ extension StackGate {
 
     // MARK: From libslirp
 
-    /// What becomes of a segment of libslirp's, in the name of a virtual address.
+    /// The verdict on a segment that libslirp sends from a virtual address.
     mutating func passesVirtual(_ segment: TCPSegment, _ source: IPv4Address) -> FrameVerdict {
         let flow = StackFlow(
             .tcp, sourcePort: segment.destinationPort,

@@ -24,7 +24,7 @@ import Identity
 import Primitives
 import Workloads
 
-/// One flow of the workload: its address is known, so that three parts name it.
+/// A flow of the workload: its address is known, so that three parts name it.
 package struct StackFlow: Hashable, Sendable {
     package let flowProtocol: FlowProtocol
     package let sourcePort: UInt16
@@ -133,7 +133,7 @@ package struct StackGate: Sendable {
         writer = FrameWriter(workload: configuration.hardware, range: meshRange)
     }
 
-    /// What libslirp must hear first: it learns the workload's addresses from it.
+    /// The frame that libslirp must get first: it learns the workload's addresses from it.
     package var announcement: [UInt8] { writer.announcement(of: configuration.own) }
 
     /// Whether a connection was let in that has no socket yet.

@@ -1,5 +1,5 @@
-// What sidecar and user-space stack say to each other, over the SOCK_SEQPACKET socket that the stack finds as
-// descriptor 3. One message a packet.
+// Messages between sidecar and user-space stack, over the SOCK_SEQPACKET socket that the stack finds as descriptor 3.
+// One message a packet.
 //
 // Theory of operation
 //
