@@ -64,7 +64,7 @@ extension HostTopics {
         }
     }
 
-    /// Who says nothing of it, or says it in a way that isn't known here, listens to everything.
+    /// A host that states no topics, or states them in an unknown form, listens to everything.
     package init(of host: Announcement) {
         self = host.extensions[HostTopics.key].flatMap { HostTopics($0) } ?? .everything
     }

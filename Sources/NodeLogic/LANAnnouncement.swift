@@ -1,5 +1,4 @@
-// What a host says on its local network, by multicast: where it is now, and its certificates, for hosts of its domain
-// alone.
+// A host's multicast message on its local network: where it is now, and its certificates, for hosts of its domain alone.
 //
 //   16 bytes of salt ‖ ChaChaPoly(k, 0, [1, announcement, leaf, issuer])      k = B(B(discovery key, purpose), salt)
 //

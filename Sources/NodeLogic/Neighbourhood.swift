@@ -49,7 +49,7 @@ package struct Neighbourhood: Sendable {
 
     private struct Candidate {
         var sources: Set<Source> = []
-        /// It is being dialled, or connected.
+        /// The address is being dialled, or connected.
         var isBusy = false
         var pause = Limits.seedDelayMinimum
         /// Since when it is connected.
@@ -75,7 +75,7 @@ package struct Neighbourhood: Sendable {
     private var missing: Set<String> = []
     private var ownEndpoints: [Endpoint] = []
     private var seeds: [String] = []
-    /// It has neighbours enough in a large domain.
+    /// This host has enough neighbours in a large domain.
     private var needsNoSeeds = false
     private var seeksHosts = false
     private var announcesOnLAN = false
@@ -154,7 +154,7 @@ package struct Neighbourhood: Sendable {
         var addresses: [(String, MonotonicTime)] = []
         for host in hosts
         where seeksHosts && chosen?.contains(host.name) != false && !few.avoids(host.name, at: now) {
-            // One that is connected already stays so by the address that it has.
+            // A host that is connected already stays so by the address that it has.
             let endpoints = host.endpoints.filter { !ownEndpoints.contains($0) && !$0.address.isLoopback }
             // Of two that look for each other one is ahead, and one connection is enough.
             let turn: UInt64 = ownName < host.name ? 0 : 1
@@ -206,7 +206,7 @@ package struct Neighbourhood: Sendable {
         }
         for (address, time) in addresses {
             candidates[address, default: Candidate()].sources.insert(source)
-            // One that waits for its next turn goes on waiting.
+            // An address that waits for its next turn goes on waiting.
             if candidates[address]?.isBusy == false, timers[.dial(address)] == nil {
                 timers.set(.dial(address), at: time)
             }
@@ -265,7 +265,7 @@ package struct Neighbourhood: Sendable {
 
     private mutating func noteFailure(at address: String, _ now: MonotonicTime) {
         let host = hosts.first { $0.endpoints.contains { "\($0)" == address } }
-        // One that has several places may answer at the next.
+        // A host with several endpoints may answer at the next.
         guard let host, host.endpoints.allSatisfy({ candidates["\($0)"]?.isBusy != true }) else { return }
         few.failed(host.name, at: now)
     }

@@ -31,7 +31,7 @@ extension TopicTable {
     /// Whether more hosts are here than are all connected.
     var isLarge: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
 
-    /// Its last one: what its node has said before it began again may still be held, too.
+    /// The host's latest announcement: one from before its node restarted may still be held, too.
     private func word(of host: String) -> AnnouncementStore.Entry? {
         store?.hostAnnouncements.filter { $0.announcement.identity.subject == .host(host) }
             .max { $0.expires < $1.expires }
@@ -108,7 +108,7 @@ extension KnownHost {
 }
 
 extension Limits {
-    /// What a node that was connected has to come back, before anybody misses its host.
+    /// The time that a node that was connected has to come back, before anybody misses its host.
     static let hostReturnDuration = MonotonicTime.Duration.seconds(5)
     /// Hosts that one host can miss at once, and how many have to miss one.
     static let missedHostsMaximum = 8

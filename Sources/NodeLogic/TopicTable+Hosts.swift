@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 extension TopicTable {
-    /// What this node says of its host; in the place of what it said before.
+    /// Announces this host, replacing its previous announcement.
     mutating func announceHost(
         _ bytes: [UInt8], _ chain: CertificateChain, at now: Now, effects: inout [Effect]
     ) {
@@ -97,7 +97,7 @@ extension TopicTable {
         effects.append(.persistHosts(knownHosts.encoded()))
     }
 
-    /// What an earlier node has left; another domain's hosts are of no interest.
+    /// Restores the hosts that an earlier node saved, unless they are another domain's.
     mutating func savedHosts(_ bytes: [UInt8]) {
         guard let saved = try? KnownHosts(canonical: bytes), saved.domain == knownHosts?.domain else {
             return
@@ -151,7 +151,7 @@ extension TopicTable {
 
     // MARK: The zone
 
-    /// What is said of this host's zone. Its config file decides, and else its labels.
+    /// The sources of this host's zone. Its config file decides, and else its labels.
     struct Zones: Sendable {
         var configured: Zone?
         var labelled: Zone?

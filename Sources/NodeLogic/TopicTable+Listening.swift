@@ -18,7 +18,7 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-/// What the hosts of the domain listen to, and what they were told of it.
+/// The topics that the hosts of the domain listen to, and what they were told of it.
 struct Listening: Sendable {
     /// A host's last word, and for what it was sent all that there is.
     struct Heard: Sendable {
@@ -28,7 +28,7 @@ struct Listening: Sendable {
     }
 
     var heard: [String: Heard] = [:]
-    /// What others believe that this host listens to; nil while it hasn't announced itself.
+    /// The topics that others believe that this host listens to; nil while it hasn't announced itself.
     var said: HostTopics?
     /// When it is looked at whether that is too much.
     var narrows: MonotonicTime?
@@ -38,7 +38,7 @@ struct Listening: Sendable {
     var nextDeadline: MonotonicTime? { [narrows, silenceEnds].compactMap { $0 }.min() }
 }
 
-/// Who listens to what at one moment.
+/// A snapshot of which hosts listen to which topics.
 struct TopicListeners {
     var neighbours: [String: HostTopics] = [:]
     /// Of all hosts that aren't neighbours.
@@ -60,7 +60,7 @@ extension TopicTable {
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
             let topics = HostTopics(of: entry.announcement)
             if linked.contains(name) {
-                // One that began again may still have the announcement of its last run.
+                // A restarted node may still have the announcement of its last run.
                 listeners.neighbours[name] = listeners.neighbours[name]?.union(topics) ?? topics
             } else {
                 listeners.others = listeners.others.union(topics)
@@ -69,7 +69,7 @@ extension TopicTable {
         return listeners
     }
 
-    /// What is held by all hosts of a large domain.
+    /// The topics that are held by all hosts of a large domain.
     func listenedByAll(at now: MonotonicTime) -> HostTopics {
         (store?.hostAnnouncements ?? []).reduce(listening.said ?? HostTopics()) { topics, entry in
             now < entry.expires ? topics.union(HostTopics(of: entry.announcement)) : topics
@@ -144,6 +144,6 @@ extension TopicTable {
 extension Limits {
     /// For what a neighbour has to say what it listens to, before this host listens to everything for it.
     static let hostSilenceTimeout = MonotonicTime.Duration.seconds(1)
-    /// What nobody here listens to any more is heard of for so long.
+    /// How long this host keeps receiving a topic that nobody here listens to any more.
     static let hostTopicsKept = MonotonicTime.Duration.seconds(600)
 }

@@ -78,7 +78,7 @@ extension TopicTable {
         }
     }
 
-    /// It trusts other roots now.
+    /// Sends everything again to a neighbour that trusts other roots now.
     private mutating func tellAgain(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         sendOpeningMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
@@ -110,7 +110,7 @@ extension TopicTable {
         }
     }
 
-    /// Its chain came before it. The tombstones of other hosts aren't kept on this one's disk: after a
+    /// The tombstone's chain came before it. The tombstones of other hosts aren't kept on this one's disk: after a
     /// restart, the neighbours tell of them again.
     private mutating func bury(
         _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
@@ -157,7 +157,7 @@ extension TopicTable {
         }
     }
 
-    /// It knows no ids; one that has said nothing yet is told what there is once it has.
+    /// Whether the neighbour doesn't support update ids. A silent one is sent what there is after its first message.
     func isToldAll(_ neighbour: Neighbour) -> Bool {
         !updates.knowsIDs(neighbour) && updates.silent[neighbour] == nil
     }

@@ -17,7 +17,7 @@ extension TopicTable {
     /// The newest signed policy that is here, and counts.
     package var signedPolicy: SignedPolicy? { policy?.store.leading }
 
-    /// What stands beside it.
+    /// A concurrent policy, if there is one.
     package var rivalPolicy: SignedPolicy? { policy?.store.rival }
 
     /// All that are held, the newest first.
@@ -38,7 +38,7 @@ extension TopicTable {
         policy?.trustChanged()
     }
 
-    /// What an earlier node has left.
+    /// Restores a policy that an earlier node saved.
     mutating func savedPolicy(_ bytes: [UInt8], effects: inout [Effect]) {
         guard let bundle, policy != nil else { return }
         follow(policy?.take(bytes, from: nil, bundle: bundle) ?? [], effects: &effects)

@@ -63,7 +63,7 @@ extension TopicTable {
         store?.chain(announcement.certificateHash)?.issuer.hostName
     }
 
-    /// What runs on hosts that this one isn't connected with. Of a large domain, whose hosts have few neighbours, it is nothing.
+    /// The callees on hosts that this one isn't connected with. Empty in a large domain, whose hosts have few neighbours.
     package var furtherCallees: [RelayedCallee] {
         guard !isLarge else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in

@@ -40,7 +40,7 @@ extension TopicTable {
             throw .refused(.full("registrations", limit: capacity.registrations))
         }
         let (topics, stored) = try store(request.announcements, at: now)
-        // What it no longer announces, or announced in a former incarnation, is over.
+        // Announcements that the instance has dropped, or made in a former incarnation, end now.
         if let known, let former = known.tombstone,
             known.incarnation < tombstone.incarnation || !known.topics.isSubset(of: topics)
         {
@@ -105,7 +105,7 @@ extension TopicTable {
         return (topics, new)
     }
 
-    /// What must hold before anything of the registration is stored.
+    /// The checks that must pass before any part of the registration is stored.
     private func check(
         _ request: NodeRegistration, _ chain: AnnouncementStore.Chain, at now: Now
     ) throws(RegistrationRefusal) -> Tombstone {

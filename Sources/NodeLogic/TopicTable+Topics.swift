@@ -41,7 +41,7 @@ extension TopicTable {
     ) {
         let hash = announcement.certificateHash
         if let chain = store?.chain(hash), clients[client]?.certificates.contains(hash) == false {
-            // It asks for those that it has forgotten.
+            // The client asks for certificates that it has forgotten.
             if clients[client]!.certificates.count >= capacity.certificates {
                 clients[client]?.certificates.removeAll()
             }

@@ -82,7 +82,7 @@ extension TopicTable {
         }
     }
 
-    /// What stood on topics that nobody listened to goes to all, now that a host does.
+    /// Spreads the announcements on topics that had no listener, now that a host listens.
     mutating func spreadAgain(_ topics: HostTopics, at now: Now, effects: inout [Effect]) {
         let before = updates.listened
         guard !before.isSuperset(of: topics) else { return }
@@ -120,7 +120,7 @@ extension TopicTable {
         act(at: now, effects: &effects) { $0.repeated(id, from: neighbour.number, effects: &$1) }
     }
 
-    /// It has sent what nobody has signed.
+    /// The neighbour has sent a forgery.
     mutating func forged(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         guard updates.isSparing else { return }
         act(at: now, effects: &effects) {
@@ -156,7 +156,7 @@ extension TopicTable {
             }
             hear(.have(missing.filter { updates.subject($0) == nil }), neighbour, at: now, effects: &effects)
         case .have(let ids):
-            // What is known, but no longer new, isn't missing.
+            // An update that is known, but no longer new, isn't missing.
             let open = ids.filter { updates.subject($0) == nil || updates.gossip.isKnown($0) }
             hear(.have(open), neighbour, at: now, effects: &effects)
         case .want(let ids):
@@ -178,7 +178,7 @@ extension TopicTable {
         }
     }
 
-    /// It knows ids, and says what it holds.
+    /// The neighbour supports update ids, and has sent the sums of what it holds.
     private mutating func meet(
         _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
     ) {

@@ -1,4 +1,4 @@
-// What a node decides: who is registered, who hears of what, and when nobody needs it any more.
+// The node's state machine: registrations, subscriptions, and when the node is no longer needed.
 //
 // Theory of operation
 //
@@ -43,7 +43,7 @@ package struct TopicTable: Sendable {
         case processEnded(Client)
         /// The domain whose certificates are believed: before the first registration, and when it changes.
         case trust(TrustBundle, DiscoveryKey)
-        /// What an earlier node has left; after `trust`.
+        /// The records that an earlier node has left; after `trust`.
         case saved([SavedMemory])
         /// And the signed policy, each of two that stand against each other; after `trust`.
         case savedPolicy([UInt8])
@@ -51,15 +51,15 @@ package struct TopicTable: Sendable {
         case neighbourCame(Neighbour, host: String? = nil)
         case neighbourSaid(Neighbour, NodeMessage)
         case neighbourLeft(Neighbour)
-        /// What this node says of its host, and under which certificate.
+        /// This host's announcement, and its certificate chain.
         case announceHost([UInt8], CertificateChain)
-        /// What another host has said on the local network.
+        /// Another host's announcement on the local network.
         case discovered(LANAnnouncement)
         /// A neighbour's host, by its certificate: it has come, or gone.
         case hostIsLinked(String, issuerKeyID: [UInt8], Bool)
         /// A host has told its time.
         case hostClock(String, issuerKeyID: [UInt8], WallTime)
-        /// It was sought, and isn't found.
+        /// The host was probed, and didn't answer.
         case hostIsSilent(String)
         /// The hosts that an earlier node knew; after `trust`.
         case savedHosts([UInt8])
@@ -83,7 +83,7 @@ package struct TopicTable: Sendable {
         case persistPolicy([UInt8])
         /// The instance has come (again): keep its directory, and watch its launcher.
         case instanceCame(InstanceID, directory: String, launcher: Int32)
-        /// It hasn't come back: remove its directory once its launcher is gone.
+        /// The instance hasn't come back: remove its directory once its launcher is gone.
         case instanceLeft(InstanceID, directory: String)
         case tell(Neighbour, NodeMessage)
         /// Take another neighbour in the place of this one, which isn't wanted for a while.
@@ -149,7 +149,7 @@ package struct TopicTable: Sendable {
         let came: MonotonicTime
         /// Hashes of the leaves that it was sent, or has sent.
         var certificates: Set<[UInt8]> = []
-        /// What it may ask for, and how often it may compare what is held.
+        /// Rate limits on the neighbour's requests for updates, and on its comparisons of inventories.
         var asked = TokenBucket(burst: Limits.updatesAskedBurst, perSecond: Limits.updatesAskedPerSecond)
         var compared = TokenBucket(
             burst: Limits.updatesComparedBurst, perSecond: Limits.updatesComparedPerSecond)
@@ -346,7 +346,7 @@ package struct TopicTable: Sendable {
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now, effects: inout [Effect]
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
-        // What was refused may be believed now.
+        // Updates that were refused may be trusted now.
         updates.forgetSubjects()
         policyTrust(bundle)
         if store?.follow(bundle, discoveryKey, at: now) == true { return }

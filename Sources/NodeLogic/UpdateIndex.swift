@@ -1,4 +1,4 @@
-// What a node has heard by its ids, and which neighbours know what ids are.
+// The updates that a node has seen, by id, and which neighbours support ids.
 
 import Identity
 import Overlay
@@ -12,7 +12,7 @@ struct UpdateIndex: Sendable {
 
     /// Sparing while the domain is large.
     var gossip = Gossip(isSparing: false, hurries: true)
-    /// What any host of the domain listens to, as far as this one knows: all hosts of a large domain hold that.
+    /// The topics that any host of the domain listens to, as far as this one knows: all hosts of a large domain hold that.
     var listened = HostTopics()
     /// Also what something newer has taken the place of, so that it is known when it comes again.
     private var subjects: [UpdateID: Subject] = [:]
