@@ -4,7 +4,7 @@ package enum CertificateError: VersionedFieldsError, Equatable, Sendable, Custom
     /// More than `Limits.certificateBytesMaximum`.
     case tooLong(Int)
     case malformed(CBORError)
-    /// A field that is missing, of a wrong type, impossible, or not a certificate of this kind's.
+    /// A field that is missing, of a wrong type, impossible, or not allowed in this kind of certificate.
     case invalid(field: String)
     case unknownCriticalField(UInt64)
     case needsReader(version: UInt64)
@@ -25,12 +25,12 @@ package enum CertificateError: VersionedFieldsError, Equatable, Sendable, Custom
     }
 }
 
-/// A signed certificate, as its bytes and what they say.
+/// A signed certificate: its bytes and their parsed contents.
 ///
-/// To have one means only that it is well formed: `TrustBundle.verify` says whom to believe.
+/// A value is only well formed: `TrustBundle.verify` decides whether to trust it.
 ///
-/// A class, since sessions and announcements have some, and are copied for each flow: of a value's many parts every copy
-/// would count the references.
+/// A class, since sessions and announcements hold certificates and are copied for each flow: each copy of a struct
+/// would retain its many fields.
 @dynamicMemberLookup
 package final class Certificate: Hashable, Sendable {
     package let contents: CertificateContents
@@ -59,7 +59,7 @@ package final class Certificate: Hashable, Sendable {
         contents.issuerKeyID == key.keyID && signed.isValid(context: .certificate, signedBy: key)
     }
 
-    /// Whose revocation ends what this certificate's key signs: the key itself, and the host on which it lies.
+    /// The key ids whose revocation voids this key's signatures: its own, and its host's.
     package var revocableKeyIDs: [[UInt8]] {
         [contents.signingKey.keyID] + (contents.hostKeyID.map { [$0] } ?? [])
     }
@@ -72,7 +72,7 @@ package final class Certificate: Hashable, Sendable {
 }
 
 extension Certificate {
-    /// Of an issuer's: the host whose it is.
+    /// The host that an issuer's certificate belongs to.
     package var hostName: String? {
         if case .host(let name)? = contents.subject { name } else { nil }
     }

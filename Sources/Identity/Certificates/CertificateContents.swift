@@ -8,17 +8,17 @@ package struct CertificateContents: Hashable, Sendable {
         case root = 0
         /// A host's issuer, signed by a root.
         case issuer = 1
-        /// A workload's, signed by its host's issuer.
+        /// A workload's certificate, signed by its host's issuer.
         case leaf = 2
-        /// A node's own, signed by its host's issuer.
+        /// A node's own certificate, signed by its host's issuer.
         case host = 3
-        /// A policy key's, signed by a root; it signs policies and nothing else.
+        /// A policy key's certificate, signed by a root; it signs policies and nothing else.
         case policy = 4
-        /// An operator's, signed by a root; it signs what other hosts are to run, within its names, and nothing else.
+        /// An operator's certificate, signed by a root; it signs what other hosts are to run, within its names, and nothing else.
         case placement = 5
     }
 
-    /// The digest of the executable, and whose word it is.
+    /// The digest of the executable, and who attests to it.
     package struct Executable: Hashable, Sendable {
         package enum Attestation: UInt64, Hashable, Sendable {
             /// The sidecar said so.
@@ -27,7 +27,7 @@ package struct CertificateContents: Hashable, Sendable {
             case issuer = 1
         }
 
-        /// SHA-256; of a script, the script's own.
+        /// SHA-256; for a script, of the script itself.
         package var digest: [UInt8]
         package var attested: Attestation
         /// The interpreter, if the executable is a script.
@@ -62,11 +62,11 @@ package struct CertificateContents: Hashable, Sendable {
     package var staticKey: X25519PublicKey?
     /// Signs announcements and records (leaf, host) or certificates (root, issuer).
     package var signingKey: SigningPublicKey
-    /// To the millisecond, both.
+    /// Both times are precise to the millisecond.
     package var notBefore: WallTime
     package var notAfter: WallTime
     package var serial: UInt64
-    /// Of the workload; empty for every other kind.
+    /// Empty except in a workload's certificate.
     package var workloadVersion: String = ""
     package var labels: [String: String] = [:]
     /// Names of the topics that it may announce itself on.
@@ -75,7 +75,7 @@ package struct CertificateContents: Hashable, Sendable {
     package var executable: Executable?
     /// The workloads that an issuer may name, its own host besides; or those that an operator may place.
     package var names: [IdentityPattern] = []
-    /// Of a policy key, or an operator's: the key id of the issuer of the host on which it lies. It ends with that one.
+    /// For a policy or operator's key: the key id of its host's issuer. Revoking that issuer revokes this key.
     package var hostKeyID: [UInt8]?
 
     /// `keyID` of the key that signed it; set by signing.
@@ -102,7 +102,7 @@ package struct CertificateContents: Hashable, Sendable {
         subject.map { SPIFFEIdentity(trustDomain: trustDomain, subject: $0) }
     }
 
-    /// Signs what it says. Refuses contents that no reader would accept.
+    /// Signs the contents. Refuses contents that no reader would accept.
     package func signed(by issuer: SigningKeyPair) throws(CertificateError) -> Certificate {
         var contents = self
         contents.issuerKeyID = issuer.publicKey.keyID
@@ -132,7 +132,7 @@ extension CertificateContents {
         static let names: UInt64 = 16
         /// Not critical: a reader that doesn't know it still has the script's own digest.
         static let interpreter: UInt64 = 70
-        /// Nor is this: earlier releases are told of each key that is revoked.
+        /// Not critical either: earlier releases are told of each key that is revoked.
         static let hostKeyID: UInt64 = 72
     }
 
@@ -252,10 +252,10 @@ extension CertificateContents {
     }
 }
 
-// MARK: - What may stand together
+// MARK: - Consistency of the fields
 
 extension CertificateContents {
-    /// The first field that can't be so, whatever signed it.
+    /// The first field that is invalid, regardless of the signer.
     private var impossibleField: String? {
         if notBefore >= notAfter { return "not-after" }
         if workloadVersion.utf8.count > Limits.versionBytesMaximum { return "workload version" }

@@ -2,8 +2,8 @@
 
 import Primitives
 
-/// `user` may ask for certificates of `workload` as long as the process lives that says so. In system
-/// mode alone, and from root alone: a launcher says it before it becomes that user.
+/// Lets a user request certificates of `workload` while the granting process lives. Accepted only in system mode, and
+/// only from root: a launcher sends it before it becomes that user.
 package struct IssuerGrant: Hashable, Sendable {
     package var userID: UInt32
     package var workload: WorkloadName

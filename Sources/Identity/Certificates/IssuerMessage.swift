@@ -30,7 +30,7 @@ package struct IssuerRequest: Hashable, Sendable {
     package var configurationHash: [UInt8]
     /// `--join`: run beside other instances of the name even with another configuration.
     package var joins: Bool
-    /// A runner keeps it: where it joins, that is while its instances change to another version.
+    /// A runner manages the workload, which joins only while its instances change to another version.
     package var isKept = false
     /// Asks for the right to announce itself on its service topic.
     package var serves: Bool
@@ -224,7 +224,7 @@ extension IssuerAnswer {
         return written.encoded()
     }
 
-    /// Reads an answer; who is named in it, and by whom, is `TrustBundle.verify`'s to say.
+    /// Parses an answer. `TrustBundle.verify` checks its subject and signer.
     package init(canonical bytes: [UInt8]) throws(IssuerMessageError) {
         do throws(CertificateError) {
             let read: VersionedFields

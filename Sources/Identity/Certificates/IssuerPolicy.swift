@@ -7,13 +7,13 @@
 //   launcher of root's has granted a name to, for as long as that launcher lives. Where it serves all users of the host,
 //   a file of root's says which names are whose (UserNames).
 //
-//   An instance is live while a process lives that was given a certificate for it. Where one of a name
+//   An instance is live while a process lives that was given a certificate for it. Where an instance of a name
 //   serves or keeps state, a second live one needs the same configuration, or `--join`: callers and
-//   replicas take them for equal. Those that only call may differ as they like, and one that joined keeps
+//   replicas take them for equal. Instances that only call may differ as they like, and one that joined keeps
 //   nobody out. Renewing one's own is neither.
 //
-//   What a runner keeps changes one instance after the other, so that for a while two versions of one name run here.
-//   Such a one joins, too, and keeps others out all the same.
+//   A managed workload changes one instance after the other, so that for a while two versions of one name run here.
+//   Such an instance joins, too, and keeps others out all the same.
 //
 //   A certificate says of an executable what the asker says (`self`), unless root's launcher said the same
 //   with its grant: then it is the issuer's word.
@@ -33,7 +33,7 @@ package struct IssuerPolicy: Sendable {
     struct Instance: Sendable {
         var workload: WorkloadName
         var configurationHash: [UInt8] = []
-        /// Others may come to it: it serves, or keeps state.
+        /// Others may connect to the instance: it serves, or keeps state.
         var isSought = false
         /// Somebody started it by `--join`.
         var hasJoined = false
@@ -48,7 +48,8 @@ package struct IssuerPolicy: Sendable {
     /// The newest policy that the issuer knows, as persisted; it goes with each certificate, so that a
     /// new sidecar can't be given an older one. Nil before the first.
     package var policyHead: PolicyHead?
-    /// Where all users of the host are served: who may be what. Nil where only their own launchers' grants count.
+    /// Where all users of the host are served: which user may run which workloads. Nil where only their own launchers' grants
+    /// count.
     package var userNames: UserNames?
     var instances: [InstanceID: Instance] = [:]
     var grants: [IssuerGrant: Set<Process>] = [:]
@@ -190,8 +191,8 @@ package struct IssuerPolicy: Sendable {
         isSystem && grants.keys.contains { $0.userID == userID && $0.workload == workload }
     }
 
-    /// The issuer's word only where root's launcher has said what it executes for another user: that user's
-    /// own processes, its sidecar among them, could say anything.
+    /// The issuer attests to an executable only where root's launcher has said what it executes for another user: that
+    /// user's own processes, its sidecar among them, could say anything.
     private func executable(
         of request: IssuerRequest, _ workload: WorkloadName, userID: UInt32
     ) -> CertificateContents.Executable? {
@@ -221,7 +222,7 @@ package struct IssuerPolicy: Sendable {
         return nil
     }
 
-    /// The process lives no longer: its instances aren't live by it, and its grants are over.
+    /// The process has exited: it no longer keeps its instances live, and its grants end.
     package mutating func ended(_ process: Process) {
         for (id, instance) in instances where instance.processes.contains(process) {
             instances[id]?.processes.remove(process)

@@ -1,4 +1,4 @@
-// A trust domain that never leaves its host: what the first use of a machine makes.
+// A trust domain that never leaves its host: created at the first use of a machine.
 
 import Primitives
 
@@ -8,7 +8,7 @@ package struct IssuerDomain: Sendable {
     package var discoveryKey: DiscoveryKey
     package var issuerKey: SigningKeyPair
     package var issuerCertificate: Certificate
-    /// A local domain's alone; the root of every other one stays offline.
+    /// Set only in a local domain; the root of every other one stays offline.
     package var rootKey: SigningKeyPair?
     /// The root of a host that joined. It may sign once the bundle admits it.
     package var managerKey: SigningKeyPair?
@@ -36,7 +36,7 @@ extension IssuerDomain {
         rootKey: SigningKeyPair, at now: WallTime
     ) throws(CertificateError) -> TrustBundle {
         let name = "local-" + rootKey.publicKey.keyID.prefix(4).hex
-        // Valid from the beginning: where the clock was wrong at first, it is set right later.
+        // Valid since 1970, in case the clock is wrong now and is corrected later.
         let root = try CertificateContents(
             kind: .root, trustDomain: name, subject: nil, signingKey: rootKey.publicKey,
             notBefore: WallTime(milliseconds: 0), notAfter: now + Limits.localRootLifetime, serial: 1

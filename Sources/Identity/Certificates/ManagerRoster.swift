@@ -27,7 +27,7 @@ package struct ManagerRoster: Hashable, Sendable {
 
     package init(founding: [Certificate]) { self.founding = founding }
 
-    // MARK: What follows from it
+    // MARK: Derived state
 
     /// A statement for each host that is a manager now.
     package var managers: [ManagerStatement] {
@@ -118,14 +118,14 @@ package struct ManagerRoster: Hashable, Sendable {
         return true
     }
 
-    /// Whether a removal of its signer leaves it out.
+    /// Whether the removal of the statement's signer doesn't list it.
     private func isVoid(_ statement: ManagerStatement) -> Bool {
         statements.contains {
             $0.kind == .removal && $0.subject == statement.signer && !$0.kept.contains(statement.id)
         }
     }
 
-    /// Whether a manager has vouched for it, by the removal of its signer.
+    /// Whether a manager has vouched for the statement by listing it in the removal of its signer.
     private func isListed(_ statement: ManagerStatement) -> Bool {
         isRemoved(statement.signer) && !isVoid(statement)
     }
@@ -193,9 +193,10 @@ extension ManagerRoster {
 extension Limits {
     /// Hosts that become managers by an invitation, and hosts that may take over: the first host is one of them.
     package static let managersByInvitation = 5
-    /// By `mesh hosts promote`. Earlier releases read eight roots, and one place stays free for a rotation.
+    /// The limit for managers made by `mesh hosts promote`. Earlier releases read eight roots, and one place stays free for a
+    /// rotation.
     package static let managersMaximum = 7
-    /// Managers that are cut from each other may each admit some.
+    /// Managers that are partitioned from each other may each admit some.
     package static let managerRootsMaximum = 14
     package static let managerRosterBytesMaximum = 5_800
     package static let managerForgottenMaximum = 64

@@ -23,7 +23,7 @@ package struct ManagerStatement: Hashable, Sendable {
     /// The name of the root's host, and the key id of that host's issuer.
     package let host: String
     package let hostKeyID: [UInt8]
-    /// Of a removal: the ids of the keys and of the statements that stay valid.
+    /// In a removal: the ids of the keys and of the statements that stay valid.
     package let kept: Set<[UInt8]>
     /// The key id of the root that signed it.
     package let signer: [UInt8]

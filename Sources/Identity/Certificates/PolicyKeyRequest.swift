@@ -1,7 +1,7 @@
 // How the keys are certified by which a host operates its domain: its policy key and its operator's key.
 //
 // A root that is kept offline signs by hand, as it does for a host's issuer (TrustExchange), but what comes back is the
-// certificate alone. A root that lies on a host signs for those that it let in (HostRegister), without a hand.
+// certificate alone. A root that lies on a host signs automatically for the hosts that it admitted (HostRegister).
 
 import Primitives
 
@@ -13,7 +13,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
     package let key: SigningPublicKey
     /// The issuer of the host on which the key lies, which has signed that, too. Nil in requests of earlier releases.
     package let host: SigningPublicKey?
-    /// Of the certificate; nil where whoever signs it decides.
+    /// The kind of certificate requested; nil lets the signer decide.
     package let kind: CertificateContents.Kind?
     /// The key's last certificate, by which any manager can renew it. A root that is offered comes with its own.
     package let former: Certificate?
@@ -32,7 +32,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
     private enum Key {
         static let domain: UInt64 = 2
         static let key: UInt64 = 3
-        /// Earlier releases pass over these.
+        /// Earlier releases skip these fields.
         static let host: UInt64 = 64
         static let word: UInt64 = 66
         static let kind: UInt64 = 68
@@ -87,7 +87,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
 }
 
 extension CertificateContents {
-    /// Of a policy key, or of an operator's that may place `names`.
+    /// The certificate of a policy key, or of an operator's that may place `names`.
     ///
     /// - Parameter host: the key id of the issuer on whose host the key lies; nil where that isn't known.
     package init(

@@ -4,7 +4,7 @@
 import Primitives
 
 package struct SavedPolicyHead: Hashable, Sendable {
-    /// Another domain on the same disk begins again.
+    /// Another domain on the same disk starts without a head.
     package let domain: TrustDomainID
     package let head: PolicyHead
 

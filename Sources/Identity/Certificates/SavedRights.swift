@@ -61,7 +61,7 @@ package enum SavedRightsError: Error, Equatable, Sendable, CustomStringConvertib
 }
 
 extension SavedRights {
-    /// The lines of everything that it holds.
+    /// The log lines for all rights of the process.
     package var lines: [UInt8] {
         instances.flatMap { line(.instance($0)) } + grants.flatMap { line(.grant($0)) }
     }

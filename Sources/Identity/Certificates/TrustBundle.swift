@@ -1,4 +1,4 @@
-// Whom a trust domain believes: its roots, and the way from a root to a leaf.
+// A trust domain's anchors: its roots, and the chain from a root to a leaf.
 //
 // Theory of operation
 //
@@ -22,7 +22,7 @@ package struct TrustBundle: Hashable, Sendable {
     /// 1 for the first, one more for each that follows.
     package let sequence: UInt64
     package let id: TrustDomainID
-    /// Removed ones too, while they certify keys: `root(of:)` says whether a certificate is trusted.
+    /// Includes removed roots while they certify keys: `root(of:)` says whether a certificate is trusted.
     package let roots: [Certificate]
     package let roster: ManagerRoster
     package let encoded: [UInt8]
@@ -160,7 +160,7 @@ package struct CertificateChain: Hashable, Sendable {
 package struct VerifiedIdentity: Hashable, Sendable {
     package let identity: SPIFFEIdentity
     package let chain: CertificateChain
-    /// The first of the not-afters of leaf, issuer and root, without skew: to be cut at, for oneself.
+    /// The earliest not-after of leaf, issuer and root, without skew: a sidecar's own flows are cut then.
     package let validUntil: WallTime
 
     package var certificate: Certificate { chain.leaf }
@@ -176,7 +176,7 @@ extension TrustBundle {
         return roots.first { certificate.isSigned(by: $0.signingKey) }
     }
 
-    /// Whether a root has signed it that may sign now.
+    /// Whether the certificate's signer is a root that may still sign.
     package func isByActiveRoot(_ certificate: Certificate) -> Bool {
         roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
     }
@@ -187,7 +187,7 @@ extension TrustBundle {
             && !roster.keeps(certificate.signingKey.keyID, of: certificate.issuerKeyID)
     }
 
-    /// Whether the domain stands by this chain now.
+    /// Whether the domain trusts this chain now.
     ///
     /// - Parameters:
     ///   - skew: what the clocks may differ by; zero for one's own chain.

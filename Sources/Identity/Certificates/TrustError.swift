@@ -1,6 +1,6 @@
 import Primitives
 
-/// Why a chain of certificates isn't believed.
+/// Why a chain of certificates isn't trusted.
 package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
     case wrongKind(CertificateContents.Kind)
     case wrongDomain(String, expected: String)

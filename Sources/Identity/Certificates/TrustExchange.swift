@@ -79,8 +79,7 @@ package struct TrustGrant: Hashable, Sendable {
         self.issuer = try Certificate(canonical: issuer)
     }
 
-    /// Nil where one of the bundle's roots stands by the issuer, whose key is `key`, at `now`; otherwise
-    /// what is wrong.
+    /// Nil where one of the bundle's roots vouches for the issuer, whose key is `key`, at `now`; otherwise what is wrong.
     package func objection(to key: SigningPublicKey, at now: WallTime) -> String? {
         if issuer.kind != .issuer { return "it holds no issuer's certificate" }
         if issuer.signingKey != key { return "it was made for another request" }

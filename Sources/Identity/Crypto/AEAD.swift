@@ -158,7 +158,7 @@ package class AEAD {
     }
 }
 
-/// ChaCha20-Poly1305 for what is no record.
+/// ChaCha20-Poly1305 for data other than records.
 package final class ChaChaPoly: AEAD {
     package init(key: SecretBytes, usesBulkCipher: Bool = true) {
         super.init(.chaChaPoly, key: key, usesBulkCipher: usesBulkCipher)

@@ -49,7 +49,7 @@ extension NoiseHash {
 
     /// HMAC-HASH (RFC 2104) of the two pieces, joined; the key is no longer than a block.
     ///
-    /// What it keeps on the way is overwritten.
+    /// Intermediate values are overwritten.
     package static func authenticationCode(
         key: UnsafeRawBufferPointer, _ first: UnsafeRawBufferPointer, _ last: UInt8?,
         into out: UnsafeMutableRawBufferPointer

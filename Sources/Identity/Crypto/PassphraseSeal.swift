@@ -24,7 +24,7 @@ package struct PassphraseSeal {
         bytes.count == headerByteCount && bytes.starts(with: mark)
     }
 
-    /// Nil where the header is none, or where the 64 MiB that Argon2id takes aren't there.
+    /// Nil if the header is invalid, or the 64 MiB that Argon2id needs aren't available.
     package init?(header: [UInt8], passphrase: [UInt8]) {
         guard PassphraseSeal.isHeader(header), sodium_init() >= 0 else { return nil }
         var status: Int32 = -1

@@ -1,8 +1,8 @@
 import CCrypto
 import CSodium
 
-/// Bytes that nobody prints and that are overwritten with zeros when the last reference goes. Those of keys
-/// (up to 64) lie in memory that is neither swapped out nor dumped, as far as the process may lock it.
+/// Bytes that nobody prints and that are overwritten with zeros when the last reference goes. Keys (up to 64 bytes) lie
+/// in memory that is neither swapped out nor dumped, as far as the process may lock it.
 package final class SecretBytes: Sendable, CustomStringConvertible, CustomReflectable {
     package let count: Int
     private nonisolated(unsafe) let storage: UnsafeMutableRawPointer

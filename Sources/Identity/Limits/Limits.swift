@@ -10,7 +10,7 @@ extension Limits {
     /// A Noise message, handshake or record (§3).
     package static let noiseMessageBytesMaximum = 65_535
     package static let certificateBytesMaximum = 1024
-    /// Labels of a certificate, its topics, and the name patterns of an issuer: of each.
+    /// The limit for each list in a certificate: labels, topics, and an issuer's name patterns.
     package static let certificateListMaximum = 16
     /// A label's name, a label's value.
     package static let labelBytesMaximum = 63
@@ -54,23 +54,23 @@ extension Limits {
     /// A frame on the runner's socket: a spec, or the list of all managed workloads.
     package static let runnerFrameBytesMaximum = 4 << 20
     package static let runnerClientsMaximum = 64
-    /// The runner's log; a longer one is moved aside at the runner's start.
+    /// The runner's log; a longer one is rotated.
     package static let runnerLogBytesMaximum = 1 << 20
-    /// Workloads that a host's runner keeps.
+    /// Workloads that a host's runner manages.
     package static let managedWorkloadsMaximum = 4_096
-    /// A runner that keeps nothing, and is asked nothing, ends after this time.
+    /// A runner that manages nothing, and is asked nothing, ends after this time.
     package static let runnerIdleTimeout = MonotonicTime.Duration.seconds(5)
-    /// Between the end of a program and its next start: at first, and after many ends in a row.
+    /// The delay between the end of a program and its next start: at first, and after many ends in a row.
     package static let restartPause = MonotonicTime.Duration.milliseconds(100)
     package static let restartPauseMaximum = MonotonicTime.Duration.seconds(60)
-    /// From the request to end until SIGKILL, where nothing else is said.
+    /// The default time from the request to stop until SIGKILL.
     package static let endingDuration = MonotonicTime.Duration.seconds(30)
 
     // MARK: Programs by order
 
-    /// An order for one: its words and variables, of which the kernel takes a few megabytes.
+    /// An order for a program: its arguments and environment, of which the kernel accepts a few megabytes.
     package static let programOrderBytesMaximum = 8 << 20
-    /// Those that run in one workload at once.
+    /// Ordered programs that run in one workload at once.
     package static let orderedProgramsMaximum = 128
 
     // MARK: Sessions: handshake
@@ -80,20 +80,20 @@ extension Limits {
     /// Connections to one listener that have sent nothing yet: all of them, and of one source.
     package static let silentConnectionsMaximum = 256
     package static let silentConnectionsOfOneSourceMaximum = 32
-    /// Those beyond their first flight, and not established.
+    /// Connections beyond their first flight, and not established.
     package static let handshakesMaximum = 256
     /// Connections that one source may open at once, and each second after those.
     package static let handshakesBurst = 256
     package static let handshakesPerSecond: UInt64 = 64
-    /// Sources of which that is counted.
+    /// Sources whose connection rate is tracked.
     package static let handshakeSourcesMaximum = 1_024
-    /// First flights that are known again when somebody repeats them; the oldest half is forgotten at once.
+    /// First flights that are remembered to detect replays; the oldest half is forgotten at once.
     package static let answeredFlightsMaximum = 4_096
     /// Messages 2 and 3 of a handshake; a leaf and its chain have room several times over.
     package static let handshakeMessageBytesMaximum = 8_192
     /// Replaced static keys that still answer. A leaf lives twice as long as it stays the newest.
     package static let replacedCredentialsMaximum = 8
-    /// After it, the session's keys are replaced by a new handshake inside the session.
+    /// After this time, the session's keys are replaced by a new handshake inside the session.
     package static let rekeyInterval = MonotonicTime.Duration.seconds(3_600)
     /// Records under one key, in either direction, until a new handshake is begun. Noise ends at 2^64.
     package static let rekeyRecordsMaximum: UInt64 = 1 << 40
@@ -102,7 +102,7 @@ extension Limits {
     package static let rekeyBlocksMaximum: UInt64 = 1 << 33
     /// Where that handshake doesn't come to its end in time, a key of AESGCM seals and opens nothing more.
     package static let aesBlocksMaximum: UInt64 = 1 << 34
-    /// A session hears of its peer, or asks it, this often.
+    /// A session hears from its peer, or pings it, this often.
     package static let pingDuration = MonotonicTime.Duration.seconds(15)
     /// A session that has heard nothing for so long is lost.
     package static let silenceTimeout = MonotonicTime.Duration.seconds(45)
@@ -129,7 +129,7 @@ extension Limits {
     package static let sessionHeldBytesMaximum = 16 << 20
     /// Bytes that may wait for a peer that doesn't read. Payload stops far below; answers to its frames don't.
     package static let linkUnsentBytesMaximum = 4 << 20
-    /// The same for its replica of a state: more than two of the largest messages.
+    /// The same limit for messages to the peer's replica of a state: more than two of the largest.
     package static let linkStateBytesMaximum = 256 << 20
     /// The largest payload that UDP over IPv4 carries.
     package static let datagramBytesMaximum = 65_507

@@ -1,10 +1,10 @@
 import Primitives
 
-/// The limits of the node and its issuer, and of those who talk to them.
+/// The limits of the node and its issuer, and of their clients.
 extension Limits {
     /// A local domain's root, which nobody renews.
     package static let localRootLifetime = MonotonicTime.Duration.seconds(20 * 365 * 86_400)
-    /// Chains that a sidecar keeps of those its node has sent.
+    /// Certificate chains from its node that a sidecar caches.
     package static let clientCertificatesMaximum = 1024
     /// Bytes queued for one client of the node; at this limit the client is disconnected.
     package static let nodeClientQueueBytesMaximum = 1 << 20
@@ -21,7 +21,7 @@ extension Limits {
     package static let nodeWaitingLife = MonotonicTime.Duration.seconds(30)
     /// The time that a replaced sidecar has to register again, before its instance's directory counts as abandoned.
     package static let instanceReturnDelay = MonotonicTime.Duration.seconds(3)
-    /// Between looks at all that a node remembers, for what nobody can hold any more.
+    /// The interval at which a node sweeps its memory for entries that nobody can hold any more.
     package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
     /// A node that nobody needs ends after this.
     package static let nodeIdleDelay = MonotonicTime.Duration.seconds(10)
@@ -29,14 +29,14 @@ extension Limits {
     package static let nodeOpenFiles = 16_384
     /// The time that a node has to shut down.
     package static let nodeEndMilliseconds = 1_000
-    /// Nodes that a launch starts in vain before it believes what they complain of.
+    /// Failed starts of a node before a launch fails with the node's error.
     package static let nodeStartsMaximum = 2
     /// How long the first certificate is waited for: less than a launch waits for its sidecar.
     package static let firstCertificateTimeout = MonotonicTime.Duration.seconds(25)
-    /// And a renewed one, which is asked for again.
+    /// The timeout for a renewal, which is then retried.
     package static let certificateTimeout = MonotonicTime.Duration.seconds(10)
-    /// Before a sidecar that finds no node has one started; doubled each time. While a launch waits for it, and
-    /// under a program that runs, where all sidecars of a host may miss it at once.
+    /// The delay before a sidecar that finds no node has one started; doubled each time. It differs between a waiting
+    /// launch and a running program, where all sidecars of a host may lose the node at once.
     package static let nodeRequestDelay = MonotonicTime.Duration.milliseconds(100)
     package static let nodeRequestDelayMaximum = MonotonicTime.Duration.seconds(1)
     package static let nodeRequestSpread = MonotonicTime.Duration.seconds(1)
@@ -66,13 +66,13 @@ extension Limits {
     package static let neighbourHandshakesMaximum = 64
     /// Bytes queued for one neighbour: all that a node holds, once.
     package static let neighbourQueueBytesMaximum = 32 << 20
-    /// Between attempts to reach a seed; doubled each time.
+    /// The delay between attempts to reach a seed; doubled each time.
     package static let seedDelayMinimum = MonotonicTime.Duration.milliseconds(100)
     package static let seedDelayMaximum = MonotonicTime.Duration.seconds(10)
     /// A connection that ends sooner was refused.
     package static let seedMeetingMinimum = MonotonicTime.Duration.seconds(1)
 
-    /// Hosts of a domain that are all connected with each other; of more, each has a few neighbours.
+    /// Up to this many hosts are fully connected; in a larger domain each has a few neighbours.
     package static let hostsAllConnected = 20
 
     package static let policySettlesMaximum = 8

@@ -13,9 +13,9 @@ extension Limits {
     package static let flowsMaximum = 32_768
     /// Instances of one callee that are remembered.
     package static let providersMaximum = 64
-    /// Sessions with instances of one callee, those left out that take nothing.
+    /// Sessions with instances of one callee, not counting those that allow no flows.
     package static let calleeSessionsMaximum = 8
-    /// What the other instances of a callee are given to speak once the first has.
+    /// The time that a callee's other instances have to send their verdicts once the first has.
     package static let instanceGrace = MonotonicTime.Duration.milliseconds(300)
     /// An instance that leaves a flow unanswered for so long loses it to another.
     package static let answerTimeout = MonotonicTime.Duration.seconds(1)
@@ -27,7 +27,7 @@ extension Limits {
     package static let redialDelayMaximum = MonotonicTime.Duration.seconds(1)
     /// Two sessions established within this time of each other were dialled at once.
     package static let simultaneousDial = MonotonicTime.Duration.seconds(5)
-    /// A permit outlives its peer's last word by this at most.
+    /// A permit outlives its peer's last statement by this at most.
     package static let lease = MonotonicTime.Duration.seconds(30)
     package static let probeInterval = MonotonicTime.Duration.seconds(1)
     package static let recordInterval = MonotonicTime.Duration.seconds(60)

@@ -1,4 +1,4 @@
-// The names that core and shell give to what both of them hold.
+// Identifiers that the core and the shell share.
 
 import Primitives
 

@@ -26,7 +26,7 @@ package struct UserNames: Equatable, Sendable {
     /// - Parameter text: the file's content.
     package init(parsing text: String, accounts: [UInt32: String]) throws(UserNamesError) {
         self.accounts = accounts
-        // Any line's end, the mark that some editors begin with, and commas or a colon between the words.
+        // Accepts any line ending, a byte order mark, and commas or a colon between the words.
         let content = text.hasPrefix("\u{FEFF}") ? text.dropFirst() : text[...]
         for (index, line) in content.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
             .enumerated()
@@ -51,7 +51,7 @@ package struct UserNames: Equatable, Sendable {
 
     package func permits(_ workload: WorkloadName, userID: UInt32) -> Bool {
         let name = accounts[userID]
-        // `default` is where those are who say no namespace.
+        // `default` is the namespace of workloads that name none.
         if let name, name == workload.namespace, name != "default" { return true }
         return lines.contains { line in
             (line.user == "*" || line.user == "\(userID)" || line.user == name)
@@ -59,7 +59,7 @@ package struct UserNames: Equatable, Sendable {
         }
     }
 
-    /// Why somebody may not be a workload, and what to do about it.
+    /// Why a user may not run as a workload, and what to do about it.
     package func refusal(of workload: WorkloadName, userID: UInt32) -> String {
         let name = accounts[userID]
         let own = name.map {
@@ -74,7 +74,7 @@ package struct UserNames: Equatable, Sendable {
 }
 
 package struct UserNamesError: Error, Equatable, CustomStringConvertible {
-    /// From 1 on.
+    /// Counted from 1.
     package let line: Int
     package let text: String
 
