@@ -1,11 +1,11 @@
-// Which of an announcement's endpoints are a relay's. They stand among the others, so that who doesn't know this
-// extension reaches the callee by them, too.
+// Which of an announcement's endpoints are a relay's. They stand among the others, so that a reader that doesn't know
+// this extension reaches the callee by them, too.
 
 import Identity
 import Primitives
 
 extension Announcement {
-    /// Of the extensions: a byte, with a bit for each endpoint from the lowest on.
+    /// The extension with a byte, with a bit for each endpoint from the lowest on.
     private static let relaysKey = "relays"
 
     package mutating func mark(relays: Set<Endpoint>) {
@@ -14,7 +14,7 @@ extension Announcement {
             bits.isEmpty ? nil : [bits.reduce(0) { $0 | 1 << UInt8(truncatingIfNeeded: $1) }]
     }
 
-    /// Through which the callee is called where it can't be connected to.
+    /// The relays for a callee that can't be connected to directly.
     package var relays: [Endpoint] { endpoints(areRelays: true) }
     /// Where the callee itself listens, or its host's node.
     package var ownEndpoints: [Endpoint] { endpoints(areRelays: false) }

@@ -1,7 +1,7 @@
 import Workloads
 
 extension Announcement {
-    /// Of the extensions: the zone's name.
+    /// The extension with the zone's name.
     private static let zoneKey = "zone"
 
     package mutating func mark(zone: Zone?) {

@@ -27,7 +27,7 @@ package struct Announcement: Hashable, Sendable {
     package var versions: ClosedRange<UInt8>
     /// A bit each; none is defined yet.
     package var capabilities: UInt64 = 0
-    /// In thousandths of what it can do.
+    /// In thousandths of the instance's capacity.
     package var load: UInt16 = 0
     package var extensions: [String: [UInt8]] = [:]
     /// `Certificate.hash` of its leaf.
@@ -68,7 +68,7 @@ package struct Announcement: Hashable, Sendable {
         return bytes
     }
 
-    // MARK: Believing
+    // MARK: Verification
 
     /// Whether this announcement is its certificate's own.
     ///
@@ -90,10 +90,10 @@ package struct Announcement: Hashable, Sendable {
         }
     }
 
-    /// How long it holds from now on: what is left of its time to live, or less where its certificate ends
-    /// before.
+    /// How long the announcement is valid from now on: what is left of its time to live, or less where its certificate
+    /// ends before.
     ///
-    /// - Parameter age: what others held it for.
+    /// - Parameter age: how long others have held it.
     package func life(
         under certificate: Certificate, at now: WallTime, age: MonotonicTime.Duration = .seconds(0),
         skew: MonotonicTime.Duration = Limits.peerClockSkew
@@ -102,7 +102,7 @@ package struct Announcement: Hashable, Sendable {
         let end = certificate.notAfter + skew
         guard now < end else { return .seconds(0) }
         let (rest, over) = end.milliseconds.subtractingReportingOverflow(now.milliseconds)
-        // In milliseconds: a certificate of millennia has more nanoseconds than there are numbers.
+        // In milliseconds: a lifetime of millennia would overflow as nanoseconds.
         return .milliseconds(over ? left : min(left, UInt64(rest)))
     }
 
@@ -111,7 +111,7 @@ package struct Announcement: Hashable, Sendable {
         (incarnation, sequence) > (other.incarnation, other.sequence)
     }
 
-    /// Whether it only says again what `other` has said.
+    /// Whether this announcement only repeats `other`.
     func renews(_ other: Announcement) -> Bool {
         incarnation == other.incarnation && certificateHash == other.certificateHash
             && endpoints == other.endpoints && versions == other.versions

@@ -1,4 +1,4 @@
-// The announcements that a node holds, and what it believes of them.
+// The announcements that a node holds, and their verification.
 //
 // Theory of operation
 //
@@ -29,7 +29,7 @@ package struct AnnouncementStore: Sendable {
 
     package struct Entry: Sendable {
         package let announcement: Announcement
-        /// As they came, and as they are relayed.
+        /// The bytes as received and relayed.
         package let bytes: [UInt8]
         package let id: UpdateID
         package let expires: MonotonicTime
@@ -47,10 +47,10 @@ package struct AnnouncementStore: Sendable {
     /// The state that outlives an instance's announcements.
     package struct Memory: Hashable, Sendable {
         package var incarnation: UInt64
-        /// When the time to live is over of all its announcements, wherever they are.
+        /// When all of the instance's announcements have expired, on every host.
         package var until: MonotonicTime
         package var tombstone: StoredTombstone?
-        /// Where it is announced now.
+        /// The topics on which the instance is announced now.
         fileprivate(set) var topics: Set<TopicID> = []
 
         fileprivate func isOver(at now: MonotonicTime) -> Bool { topics.isEmpty && until <= now }
@@ -111,7 +111,7 @@ package struct AnnouncementStore: Sendable {
         }
     }
 
-    /// Keeps what a later bundle of the same domain stands by, and drops the rest.
+    /// Keeps what a later bundle of the same domain still trusts, and drops the rest.
     ///
     /// - Returns: false where it is another domain's, and nothing was changed.
     package mutating func follow(
@@ -134,7 +134,7 @@ package struct AnnouncementStore: Sendable {
         entries[topic].map { Array($0.values) } ?? []
     }
 
-    /// Of hosts, which `announcementCount` counts, too.
+    /// The hosts' announcements, which `announcementCount` includes.
     package var hostAnnouncements: [Entry] { announcements(on: hostsTopic) }
 
     package var allEntries: [Entry] { entries.values.flatMap(\.values) }
@@ -149,7 +149,7 @@ package struct AnnouncementStore: Sendable {
         burials.filter { $0.topics.contains(topic) }
     }
 
-    /// Of the bytes as they were signed.
+    /// The id of the bytes as they were signed.
     package static func updateID(of signed: [UInt8]) -> UpdateID {
         SHA256.hash(signed).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
@@ -337,8 +337,8 @@ extension AnnouncementStore {
         memories[instance] = memory
     }
 
-    /// The past gives way to who comes: what is over, and else the oldest quarter of what isn't announced any
-    /// more. At worst a peer that missed such an end dials in vain, until the time to live is over.
+    /// Makes room: drops expired entries, or else the oldest quarter of the instances that are no longer announced. At
+    /// worst a peer that missed such an end dials in vain, until the time to live is over.
     private mutating func forgetOldest(at now: MonotonicTime) {
         memories = memories.filter { !$0.value.isOver(at: now) }
         let quarter = max(1, capacity.instances / 4)
@@ -396,7 +396,7 @@ extension AnnouncementStore {
                     item.instance, incarnation: item.incarnation, until: now.monotonic + left,
                     at: now.monotonic)) != nil
             else { return }
-            // Of those that could announce nothing, earlier nodes kept tombstones, too.
+            // Earlier nodes also kept tombstones of instances that could announce nothing.
             guard let end = item.tombstone, (try? Certificate(canonical: end.leaf))?.topics.isEmpty == false,
                 let chain = try? admit(leaf: end.leaf, issuer: end.issuer, at: now)
             else { continue }

@@ -7,13 +7,13 @@
 //     └──────────── TCP, and the request's number ◀─────────────────┘
 //     └──────────── the handshake, which the caller begins ────────▶
 //
-//   It is sealed to the callee's static key by the Noise pattern N: those between learn that a host wants something of
+//   It is sealed to the callee's static key by the Noise pattern N: the nodes between learn that a host wants something of
 //   an instance. What is inside proves itself by the caller's leaf, as an announcement does.
 
 import Identity
 import Primitives
 
-/// By which a connection that was asked for is known: 16 random bytes, used once.
+/// Identifies a requested call back: 16 random bytes, used once.
 package struct CallNumber: Hashable, Sendable {
     package let bytes: [UInt8]
 
@@ -23,7 +23,7 @@ package struct CallNumber: Hashable, Sendable {
         self.bytes = bytes
     }
 
-    /// Of a connection whose first flight has come.
+    /// Reads the number from a connection's first flight.
     package init(_ flight: FirstFlight) { bytes = flight.preamble.topic.bytes }
 
     /// The first flight of the side that connects.
@@ -126,7 +126,7 @@ package struct CallRequest: Hashable, Sendable {
     }
 }
 
-/// Why a callee doesn't connect to who asks for it.
+/// Why a callee refuses to call back.
 package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case unreadable
     case untrusted(String)
@@ -161,15 +161,15 @@ package enum CallRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
 extension Limits {
     package static let callEndpointsMaximum = 3
-    /// Two certificates, and what is around them.
+    /// Room for two certificates and the rest of a request.
     package static let callRequestBytesMaximum = 2_560
-    /// From a request to the connection that it asks for.
+    /// The time from a request to the connection that it asks for.
     package static let callBackDuration = MonotonicTime.Duration.seconds(5)
     /// Requests that a callee opens at once, and each second after those.
     package static let callRequestsBurst = 64
     package static let callRequestsPerSecond: UInt64 = 16
 
-    /// Requests to call back that are known again when they come by another way; the oldest half goes at once.
+    /// Requests to call back that are remembered, to detect duplicates that come by another way; the oldest half goes at once.
     static let passedCallsMaximum = 4_096
 }
 

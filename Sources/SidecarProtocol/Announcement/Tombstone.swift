@@ -13,7 +13,7 @@ package struct Tombstone: Hashable, Sendable {
     package let sequence: UInt64
     /// `Certificate.hash` of the leaf whose signing key signs it.
     package let certificateHash: [UInt8]
-    /// Its leaf's: from then on there is nothing left to bury.
+    /// The leaf's expiry, after which no announcement is left to bury.
     package let notAfter: WallTime
 
     private var signed: SignedBytes?

@@ -15,7 +15,7 @@ package struct Decision: Hashable, Sendable {
     package let isAllowed: Bool
     package let rule: String
     package let reason: CloseReason
-    /// By which rule a policy that is only tried would deny it.
+    /// The rule by which a policy in audit mode would deny the flow.
     package var objection: String?
 
     package static func allow(_ rule: String) -> Decision {
@@ -41,10 +41,10 @@ package struct Authorizer {
 
     package struct Standing: Hashable {
         package var notAfter: WallTime
-        /// The newest policy that the own certificate says there is: nothing older is decided by.
+        /// The newest policy that our certificate names; no older one is used for decisions.
         package var head: PolicyHead
         @Boxed package var subject: PolicySubject
-        /// Of the domain, whose id stands for the head before any policy.
+        /// The domain's id, which serves as the head before any policy.
         package var domain: TrustDomainID
 
         package init(notAfter: WallTime, head: PolicyHead, subject: PolicySubject, domain: TrustDomainID) {
@@ -63,9 +63,9 @@ package struct Authorizer {
         /// The head that it last stated, and when.
         package var head: PolicyHead?
         package var statedAt: MonotonicTime
-        /// Whether it has ever stated a head that was one's own.
+        /// Whether the peer has ever stated a head equal to ours.
         package var hasAgreed: Bool
-        /// A lease after it last did; before, a lease after the session began.
+        /// A lease after the peer last stated an equal head; until then, a lease after the session began.
         package var leaseEnd: MonotonicTime
 
         package init(
@@ -126,7 +126,7 @@ package struct Authorizer {
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
-    /// Whether the own certificate knows of a policy that isn't here.
+    /// Whether our certificate names a policy that hasn't arrived.
     package var isBehind: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
@@ -168,14 +168,14 @@ extension Authorizer {
         return refusal(of: peer, at: now) ?? served
     }
 
-    /// By configuration and policy: what the verdicts say, whose reader keeps its own leases.
+    /// Decides by configuration and policy, for the verdicts; their reader keeps its own leases.
     package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
         return decide(.flow(from: peer.subject, to: standing.subject, port), onTopOf: named, at: now)
     }
 
-    /// By `calls` alone, which name a workload and perhaps a port.
+    /// Decides by `calls` alone, which name a workload and perhaps a port.
     package func mayName(_ target: WorkloadName, port: UInt16) -> Decision {
         for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
@@ -184,7 +184,7 @@ extension Authorizer {
         return .deny("no rule in calls")
     }
 
-    /// By `serves` and `accepts` alone. A workload without a name of its own serves nobody.
+    /// Decides by `serves` and `accepts` alone. A workload without a name of its own serves nobody.
     package func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
         guard serves.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port) else {
@@ -233,7 +233,7 @@ extension Authorizer {
         return nil
     }
 
-    /// Why nobody may have a session with this certificate; nil where one may.
+    /// Whether the policy revokes this certificate, so that nobody may have a session with it.
     package func isRevoked(_ subject: PolicySubject) -> Bool { policy?.isRevoked(subject) ?? false }
 
     package var isOwnRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }

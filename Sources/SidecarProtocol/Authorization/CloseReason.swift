@@ -32,7 +32,7 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     case untrusted = 14
     /// A lock of the policy stops one of the two for a time.
     case lock = 15
-    /// No fresh beacon of those that the policy asks for.
+    /// The policy requires beacons, and none is fresh.
     case freshness = 16
     /// Records can't be kept, and the config says that they must be.
     case unrecorded = 20

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 package enum DecisionPreview {
-    /// No domain's id: where no policy is at hand, its head is only compared with itself.
+    /// A placeholder id: where no policy is at hand, its head is only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
     /// The inputs of a sidecar's decisions, as it reports them.
@@ -49,7 +49,7 @@ package enum DecisionPreview {
             return authorizer
         }
 
-        /// As the other end sees it, with a statement of its policy head that has just come.
+        /// This end as the other sees it, with a statement of its policy head that has just come.
         fileprivate func peer(of other: End, at now: Now) -> Authorizer.Peer {
             Authorizer.Peer(
                 subject: party,

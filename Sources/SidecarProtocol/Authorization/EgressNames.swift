@@ -1,4 +1,4 @@
-// The names outside that the workload has asked for, and who waits for their addresses.
+// The external names that the workload has asked for, and the queries that wait for their addresses.
 //
 // A program may ask for a name once, when it starts, and connect to that address for as long as it runs.
 // So a name that was asked for is looked up again and again, and its addresses stay allowed while they are
@@ -9,7 +9,7 @@ import Primitives
 
 /// The answer of the host's resolver for a name.
 package enum NameLookup: Hashable, Sendable {
-    /// None where the name exists without one.
+    /// Empty if the name exists but has no address.
     case addresses([IPAddress])
     case noSuchName
     /// No answer, or one that says nothing of the name: it may be had later.
@@ -31,9 +31,9 @@ package struct EgressNames: Sendable {
     private struct Name {
         var waiting: [Question] = []
         var isBeingLookedUp = false
-        /// Of the last answer.
+        /// The addresses of the last answer.
         var addresses: [IPAddress] = []
-        /// Those of them that the configuration doesn't let in, which was said once.
+        /// The addresses that the configuration doesn't allow; each was reported once.
         var refused: [IPAddress] = []
     }
 
@@ -56,8 +56,8 @@ package struct EgressNames: Sendable {
         return names[host]?.isBeingLookedUp != true
     }
 
-    /// A look-up has ended. Returns whom to tell, and the name's addresses: where the resolver failed, those
-    /// of its last answer.
+    /// A look-up has ended. Returns the waiting queries, and the name's addresses: where the resolver failed, those of
+    /// its last answer.
     package mutating func ended(_ host: String, _ result: NameLookup) -> (
         waiting: [Question], addresses: [IPAddress]
     ) {

@@ -20,7 +20,7 @@ package struct EgressPolicy: Sendable {
         package var until: MonotonicTime?
     }
 
-    /// Of names and single addresses.
+    /// The ports of names and single addresses.
     private var ports: [String: [ClosedRange<UInt16>]] = [:]
     private var lines: Set<Line> = []
     package private(set) var grants: [EgressRange: Grant] = [:]
@@ -125,7 +125,7 @@ package struct EgressPolicy: Sendable {
         grant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
 
-    /// The grant that says most of `endpoint`: its own one, before that of a network.
+    /// The most specific grant for `endpoint`: its own before a network's.
     func grant(for endpoint: Endpoint, at scope: AddressScope = .link) -> Grant? {
         if let grant = grants[EgressRange(endpoint)] { return grant }
         let found = grants.filter { $0.key.contains(endpoint, at: scope) }
@@ -133,14 +133,14 @@ package struct EgressPolicy: Sendable {
             ?? found.values.min { $0.line.spelling < $1.line.spelling }
     }
 
-    /// All that may be open: by a grant, or since before one ended.
+    /// All ranges that may have open flows: granted ones, and those of flows that outlived their grant.
     package var ranges: [EgressRange] {
         let late = flows.keys.filter { flow in !grants.keys.contains { $0.contains(flow, at: .link) } }
         return (grants.keys + late.map(EgressRange.init)).sorted()
     }
 
     package mutating func flowOpened(to endpoint: Endpoint) {
-        // More than the stack can have are those of one that crashed, which never told their ends.
+        // Flows beyond the stack's limit are left over from a crashed stack, which never reported their ends.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }

@@ -1,5 +1,5 @@
-// Lines of `egress` that can't have an effect, and why. They are told and not refused at a launch, which
-// the other lines may well serve.
+// Lines of `egress` that can't have an effect, and why. They are reported and not refused at a launch, which the other
+// lines may well serve.
 
 import Identity
 import Primitives

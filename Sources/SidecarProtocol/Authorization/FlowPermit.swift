@@ -40,9 +40,9 @@ package final class DecisionGate {
 
 /// Which of the two sidecars of a flow this is.
 package enum FlowDirection: String, Hashable, Sendable {
-    /// The caller's.
+    /// The caller's sidecar.
     case outbound
-    /// The callee's.
+    /// The callee's sidecar.
     case inbound
 }
 
@@ -62,7 +62,7 @@ package struct FlowID: Hashable, Sendable, CustomStringConvertible {
 package protocol FlowMeter: AnyObject {
     var bytesSent: UInt64 { get }
     var bytesReceived: UInt64 { get }
-    /// From the caller's first word to the first answer, once that is known.
+    /// The time from the caller's first bytes to the first answer, once known.
     var answerTimeout: MonotonicTime.Duration? { get }
 }
 
@@ -71,7 +71,7 @@ package final class FlowPermit {
     private var epoch: DecisionEpoch
     private var sentHere: UInt64 = 0
     private var receivedHere: UInt64 = 0
-    /// Counts the bytes that don't come by here.
+    /// Counts the bytes that bypass this permit.
     package var meter: (any FlowMeter)?
     /// Payload bytes that went to the peer, and that came from it.
     package var bytesSent: UInt64 { sentHere &+ (meter?.bytesSent ?? 0) }

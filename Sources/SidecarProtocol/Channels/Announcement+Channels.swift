@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 extension Announcement {
-    /// Of the extensions: 4 bytes for the first part of each pattern; none where that is open, or they are many.
+    /// The extension with 4 bytes for the first part of each pattern; empty if that is a wildcard, or there are too many.
     private static let channelsKey = "channels"
 
     package mutating func mark(subscribes rules: [ChannelRule], key: DiscoveryKey) {

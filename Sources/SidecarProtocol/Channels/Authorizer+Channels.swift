@@ -33,7 +33,7 @@ extension Authorizer {
         return decide(question, onTopOf: named, at: now)
     }
 
-    /// By the own configuration alone.
+    /// Decides by our own configuration alone.
     func mayName(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName) -> Decision {
         let rules = isPublisher ? configuration.publishes : configuration.subscribes
         let key = isPublisher ? "publishes" : "subscribes"

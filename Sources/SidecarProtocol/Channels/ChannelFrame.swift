@@ -49,10 +49,10 @@ package enum ChannelFrame: Hashable, Sendable {
     }
 }
 
-/// Frames out of a stream's bytes, however those are cut.
+/// Parses frames from a stream's bytes, however they are split.
 package struct ChannelFrameReader {
     private var bytes: [UInt8] = []
-    /// Those before it have been read.
+    /// The offset of the first unread byte.
     private var start = 0
 
     package init() {}
@@ -135,7 +135,7 @@ package enum ChannelFrameError: Error, Hashable, CustomStringConvertible {
 }
 
 extension Limits {
-    /// Of what is published to other workloads; longer ones stay among the workload's own replicas.
+    /// Limits for publishing to other workloads; longer ones stay among the workload's own replicas.
     package static let channelNameBytesMaximum = 1_024
     package static let channelMessageBytesMaximum = 1 << 20
     /// Kind, length of the name, name and message.

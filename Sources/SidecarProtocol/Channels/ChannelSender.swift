@@ -15,20 +15,20 @@ import Primitives
 package struct ChannelSender {
     package enum Outcome: Hashable, Sendable { case unwanted, denied, queued, missed }
 
-    /// By the own configuration.
+    /// The patterns that our configuration permits.
     private var permitted: [GlobPattern]
-    /// By the subscriber's; until it has said so, everything that is permitted.
+    /// The subscriber's patterns; until it states them, everything permitted is sent.
     private var wanted: [GlobPattern]?
     private var reader = ChannelFrameReader()
     private var queue: [UInt8] = []
-    /// Those before it have left.
+    /// The offset of the first unsent byte.
     private var start = 0
     private var isCatchingUp = false
-    /// Missed, and not told yet.
+    /// Missed messages that haven't been reported yet.
     private var untold: UInt64 = 0
     package private(set) var sent: UInt64 = 0
     package private(set) var missed: UInt64 = 0
-    /// Not let through by the domain's policy.
+    /// Messages that the domain's policy denied.
     package private(set) var denied: UInt64 = 0
 
     package init(permitted: [String]) {
@@ -121,9 +121,9 @@ package struct ChannelReceiver {
     private var wanted: [GlobPattern]
     private var reader = ChannelFrameReader()
     package private(set) var received: UInt64 = 0
-    /// Left out by the publisher's sidecar.
+    /// Messages left out by the publisher's sidecar.
     package private(set) var missed: UInt64 = 0
-    /// Not let through by the domain's policy.
+    /// Messages that the domain's policy denied.
     package private(set) var denied: UInt64 = 0
 
     package init(wanted patterns: [String]) {
@@ -138,7 +138,7 @@ package struct ChannelReceiver {
         return bytes
     }
 
-    /// A changed configuration is in force. False: it says the same.
+    /// A changed configuration is in force. Returns false if the patterns are unchanged.
     package mutating func want(_ patterns: [String]) -> Bool {
         guard patterns != self.patterns else { return false }
         self.patterns = patterns

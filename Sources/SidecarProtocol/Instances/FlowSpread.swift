@@ -5,7 +5,7 @@
 //   Drawn at random, shares miss by a percent in one of twenty times over 10,000 flows. So each flow has a point on a
 //   circle, whose arcs are the versions, and the points are as even as can be: each flow of a caller lies the golden
 //   ratio after its last one. Where thousands of callers have a flow or two each, their first points matter as much: a
-//   callee numbers its callers, and these lie √2 apart. Of both steps no multiple of one is one of the other, so that
+//   callee numbers its callers, and these lie √2 apart. The two steps have no common multiple, so that
 //   any part of the callers, and of their flows, is even too.
 
 package struct FlowSpread: Hashable, Sendable {
@@ -19,7 +19,7 @@ package struct FlowSpread: Hashable, Sendable {
     /// - Parameter caller: the number that the callee has given.
     package init(caller: UInt64) { point = caller &* FlowSpread.callerStep }
 
-    /// For callees that number nobody.
+    /// For callees that don't number their callers.
     package init(at point: UInt64) { self.point = point }
 
     /// The point of the next flow.
@@ -28,7 +28,7 @@ package struct FlowSpread: Hashable, Sendable {
         return point
     }
 
-    /// On whose arc a point lies; nil where nobody has one.
+    /// The index of the arc that contains a point; nil if all weights are zero.
     package static func position(of point: UInt64, among weights: [UInt64]) -> Int? {
         let whole = weights.reduce(0, +)
         guard whole > 0 else { return nil }

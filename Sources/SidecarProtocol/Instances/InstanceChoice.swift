@@ -4,7 +4,7 @@
 //
 //   left out? ─▶ versions by their shares ─▶ one that is to be tried again ─▶ the nearest ─▶ the better of two
 //
-//   Of all instances at most half are left out, so that a fault of them all doesn't lead everybody to the last one.
+//   At most half of the instances are left out, so that a fault of them all doesn't lead everybody to the last one.
 //   Near ones take the flows of near callers, the same host's first and then the same zone's, unless they are clearly
 //   slower than farther ones, or have far more to do.
 //   Among equally near ones two are drawn, and the flow goes to that with the lower cost: latency times load. The best
@@ -26,7 +26,7 @@ package struct InstanceChoice {
         package var locality: Locality
         package var version: VersionPrefix?
         package var experience: InstanceStatistics
-        /// Flows of other callers there, as far as it told.
+        /// Other callers' flows at the instance, as it reported them.
         package var others: Double
 
         package init(
@@ -44,7 +44,7 @@ package struct InstanceChoice {
     }
 
     private let now: MonotonicTime
-    /// In nanoseconds; below a half of a millisecond nobody is better than another.
+    /// In nanoseconds; latencies below half a millisecond count as equal.
     private let bestLatency: Double
 
     /// - Parameters:
@@ -67,7 +67,7 @@ package struct InstanceChoice {
         bestLatency = max(500_000, known.min() ?? 0)
     }
 
-    /// All but those that are left out; of these, too, where they are more than half.
+    /// The candidates that aren't left out; at most half of all are left out.
     package static func healthy(_ all: [Candidate], at now: MonotonicTime) -> [Candidate] {
         let out = all.filter { $0.experience.isLeftOut(at: now) }
         guard !out.isEmpty else { return all }
@@ -79,7 +79,7 @@ package struct InstanceChoice {
         return all.filter { !kept.contains($0.link) }
     }
 
-    /// Versions that nobody has now leave their shares to the others; where none of the shares' is there, all count.
+    /// Versions without an instance leave their shares to the others; if no listed version runs, all candidates count.
     private static func ofVersion(
         _ candidates: [Candidate], _ shares: VersionShares, _ point: UInt64
     ) -> [Candidate] {

@@ -5,7 +5,7 @@ import Primitives
 package struct InstanceLoad: Hashable, Sendable {
     /// Flows that its sidecar has open, to and from anybody.
     package var flows: UInt32
-    /// The number that it gives the caller: they have rising ones.
+    /// The caller's number, which the callee assigns in rising order.
     package var caller: UInt32
 
     package init(flows: UInt32, caller: UInt32) {
@@ -15,7 +15,7 @@ package struct InstanceLoad: Hashable, Sendable {
 
     var item: CBOR { .array([.unsigned(UInt64(flows)), .unsigned(UInt64(caller))]) }
 
-    /// Nil where a newer version says it in another way.
+    /// Nil where a newer version encodes it differently.
     init?(_ item: CBOR) {
         guard let fields = try? CBORFields(array: item) else { return nil }
         try? self.init(

@@ -3,22 +3,22 @@
 // Theory of operation
 //
 //   An instance that fails several flows in a row is left out for a pause; then one flow tries it, and the pause
-//   doubles or is over. Successes are answers of its program: bytes that came back. Who accepts connections and says
+//   doubles or is over. Successes are answers of its program: bytes that came back. An instance that accepts connections and says
 //   nothing hasn't worked yet.
 
 import Identity
 import Primitives
 
 package struct InstanceStatistics: Sendable {
-    /// Flows of ours that it has, and has had.
+    /// Our flows to the instance: open ones, and in total.
     package private(set) var open = 0
     package private(set) var taken: UInt64 = 0
     /// How long it takes to accept and to answer, as a moving average; nil before its first answer.
     private var latency: Double?
     private var measuredAt = MonotonicTime(nanoseconds: 0)
-    /// In a row.
+    /// Consecutive failures.
     package private(set) var failures = 0
-    /// All that it has had, and how often it was left out.
+    /// Total failures, and how often the instance was left out.
     package private(set) var failed: UInt64 = 0
     package private(set) var pauses: UInt64 = 0
     /// Why it is left out, and until when at the least.
@@ -29,7 +29,7 @@ package struct InstanceStatistics: Sendable {
         package var end: MonotonicTime
         /// How many pauses there have been without a success.
         package var count = 1
-        /// The flow that tries it.
+        /// The flow that probes the instance.
         package var trial: FlowHandle?
     }
 
@@ -45,13 +45,13 @@ package struct InstanceStatistics: Sendable {
 
     package var measured: MonotonicTime.Duration? { latency.map { .init(nanoseconds: UInt64($0)) } }
 
-    /// In nanoseconds. What was slow once is believed ever less to be slower than the best.
+    /// In nanoseconds. An old measurement decays towards the best latency.
     func expectedLatency(at now: MonotonicTime, best: Double) -> Double {
         guard let latency, latency > best else { return best }
         return best + (latency - best) / (1 + age(at: now))
     }
 
-    /// In spans of memory.
+    /// The measurement's age, in multiples of `memory`.
     private func age(at now: MonotonicTime) -> Double {
         (now - measuredAt).seconds / InstanceStatistics.memory.seconds
     }
@@ -95,7 +95,7 @@ package struct InstanceStatistics: Sendable {
         return true
     }
 
-    /// After so long without a look, half of what set an instance apart from the best is forgotten.
+    /// After so long without a measurement, half of what set an instance apart from the best is forgotten.
     package static let memory = MonotonicTime.Duration.seconds(10)
 }
 

@@ -15,7 +15,7 @@ package enum HostOrder: Hashable, Sendable {
     case invite(
         proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration, hosts: Int = 1,
         manages: Bool = false)
-    /// A guest asks, who has shown that it knows the code.
+    /// A joining host asks, having proved that it knows the join token.
     case admit(proof: [UInt8], JoinRequest)
     /// Does this issuer's certificate have to be renewed by a root elsewhere? Answered by `request`, or `done`.
     case renewal
@@ -29,9 +29,9 @@ package enum HostOrder: Hashable, Sendable {
     case take(certificate: [UInt8])
     /// `mesh hosts remove`.
     case remove(host: String)
-    /// No code that was made until now is good any more.
+    /// Invalidates all join tokens made so far.
     case endInvitations
-    /// `mesh hosts promote`: it becomes a manager, or will once it offers its root.
+    /// `mesh hosts promote`: the host becomes a manager, or will once it offers its root.
     case promote(host: String)
     /// Has this host a root to offer? Answered by `request`, or `done`.
     case offer
@@ -39,7 +39,7 @@ package enum HostOrder: Hashable, Sendable {
     case learn(statements: [[UInt8]], takeovers: [[UInt8]])
     /// Ends the roots of these key ids, but for the keys that they go on certifying.
     case end(roots: [[UInt8]], host: String, keeping: [[UInt8]])
-    /// This host becomes a manager by its own word, where it is none, and certifies the keys that it lacks.
+    /// This host becomes a manager on its own authority, unless it is one, and certifies the keys that it lacks.
     case takeOver
     /// `mesh hosts accept`.
     case confirm(code: String)
@@ -157,7 +157,7 @@ package enum HostOrder: Hashable, Sendable {
 
 package enum HostReply: Hashable, Sendable {
     case done
-    /// - Parameter isLast: nobody else may come by the same code.
+    /// - Parameter isLast: nobody else may use the same join token.
     case admitted(JoinAnswer, isLast: Bool = false)
     /// A signed `TrustRequest`, for a host that has the root.
     case request([UInt8])

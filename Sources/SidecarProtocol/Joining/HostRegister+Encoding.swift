@@ -31,7 +31,7 @@ extension HostRegister {
 
     /// Nil where there are none.
     ///
-    /// - Parameter boot: what the kernel calls the one that runs now.
+    /// - Parameter boot: the kernel's id of the current boot.
     package func invitations(in boot: String, at now: Now) -> [UInt8]? {
         guard !invitations.isEmpty else { return nil }
         let items = invitations.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { proof, invitation in

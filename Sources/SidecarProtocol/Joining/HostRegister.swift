@@ -7,7 +7,7 @@
 //                └── too late ──▶ refused
 //
 //   The issuer of each manager keeps this, on its disk before it answers: the next one knows
-//   which codes are open, and which were used. An invitation is known by a proof that only its code gives: the
+//   which join tokens are open, and which were used. An invitation is known by a proof that only its token gives: the
 //   node, which talks to unauthenticated peers, can't make the issuer sign for a host that nobody invited.
 
 import Identity
@@ -37,16 +37,16 @@ package struct HostRegister: Sendable {
     struct Invitation: Sendable {
         var names: [IdentityPattern]
         var until: MonotonicTime
-        /// How many hosts may come by it.
+        /// How many hosts may join by this invitation.
         var places: Int
         var guests: [Host] = []
         var manages = false
-        /// The bundle whose hash is in the code. Empty where an earlier release has made it.
+        /// The bundle whose hash is in the join token. Empty where an earlier release has made it.
         var bundle: [UInt8] = []
     }
 
     package private(set) var hosts: [Host]
-    /// By the hash of each one's proof.
+    /// Keyed by the hash of each invitation's proof.
     var invitations: [[UInt8]: Invitation] = [:]
 
     package init(hosts: [Host] = []) { self.hosts = hosts }
@@ -59,7 +59,7 @@ package struct HostRegister: Sendable {
         for duration: MonotonicTime.Duration,
         manages: Bool = false, bundle: [UInt8] = [], at now: MonotonicTime
     ) throws(JoinRefusal) {
-        // Those that are over are still told so.
+        // Expired invitations stay for a while, so that a late host learns the reason.
         invitations = invitations.filter { now < $0.value.until + Limits.invitationMemory }
         if invitations.count >= Limits.invitationsMaximum,
             let oldest = invitations.filter({ $0.value.until <= now }).min(by: {
@@ -121,17 +121,17 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// The bundle that a guest expects. The domain's may have changed since the code was made.
+    /// The bundle that a guest expects. The domain's may have changed since the join token was made.
     package func bundle(of proof: [UInt8]) -> TrustBundle? {
         invitations[SHA256.hash(proof)].flatMap { try? TrustBundle(canonical: $0.bundle) }
     }
 
-    /// Whether no further host may come by it.
+    /// Whether no further host may join by the invitation.
     package func isUsedUp(_ proof: [UInt8]) -> Bool {
         invitations[SHA256.hash(proof)].map { $0.guests.count >= $0.places } ?? true
     }
 
-    /// No code that was made until now lets anybody in any more.
+    /// Invalidates all join tokens made so far.
     package mutating func endInvitations(at now: MonotonicTime) {
         for (proof, invitation) in invitations where now < invitation.until {
             invitations[proof]?.until = now
@@ -155,7 +155,7 @@ package struct HostRegister: Sendable {
         hosts[index].mayManage = true
     }
 
-    /// The code by which it came is good for nobody any more.
+    /// Removes a host, and invalidates the join token that it used.
     ///
     /// - Returns: false where there is no such host.
     package mutating func remove(_ name: String) -> Bool {
@@ -181,7 +181,7 @@ package struct HostRegister: Sendable {
 }
 
 extension HostRegister.Host {
-    /// For its issuer.
+    /// The certificate for the host's issuer.
     package func certificate(
         of domain: String, by root: SigningKeyPair, at now: WallTime,
         for life: MonotonicTime.Duration = Limits.issuerLifetime, serial: UInt64
@@ -253,7 +253,7 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         return seconds >= 120 ? "\((seconds + 30) / 60) minutes" : "\(seconds) seconds"
     }
 
-    /// Certificates that one of the two makes wouldn't be valid to the other.
+    /// Refuses a clock skew at which one host's certificates wouldn't be valid to the other.
     package static func ofClock(_ theirs: WallTime, at now: WallTime) -> JoinRefusal? {
         let ahead = theirs.milliseconds - now.milliseconds
         return ahead.magnitude > Limits.peerClockSkew.milliseconds ? .otherClock(milliseconds: ahead) : nil
@@ -261,11 +261,11 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension Limits {
-    /// Open ones, and those that are still told that they are over.
+    /// Open invitations, and expired ones that are still remembered.
     package static let invitationsMaximum = 64
-    /// For how long after its end a code is told that it was used, or is too old.
+    /// How long after its end a join token is still reported as used or expired.
     package static let invitationMemory = MonotonicTime.Duration.seconds(3600)
     package static let registeredHostsMaximum = 256
-    /// That come by one code.
+    /// Hosts that may join by one token.
     package static let invitationHostsMaximum = 64
 }

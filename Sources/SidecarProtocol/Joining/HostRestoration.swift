@@ -27,10 +27,10 @@ package struct HostRestoration: Hashable, Sendable {
 
     package static let bytesMaximum = 256
 
-    /// In the domain's store.
+    /// The key in the domain's store.
     package static func key(of host: String) -> String { "restored:\(host)" }
 
-    /// For the person at the original.
+    /// The message for the user of the original host.
     package static let refusal = (
         what: "this host was restored from its backup on another machine, which has taken its place",
         fix: "switch this one off, or add it as a further host: mesh invite there, and mesh join --leave here"
@@ -40,6 +40,6 @@ package struct HostRestoration: Hashable, Sendable {
 extension MeshPaths {
     /// The restoration by which this machine became its host.
     package var restoredFile: String { state + "/restored" }
-    /// A later one, on another machine.
+    /// A later restoration, on another machine.
     package var replacedFile: String { state + "/replaced" }
 }

@@ -1,17 +1,16 @@
-// An invitation's code as people handle it: printed in groups, read aloud, typed in capitals, pasted with line
-// breaks.
+// A join token as people handle it: printed in groups, read aloud, typed in capitals, pasted with line breaks.
 //
 //   Crockford's 32 letters: no I, L, O and U. What is typed for them is taken for what they look like. Blanks,
 //   dashes of every kind and quotation marks don't count, and letters of full width are letters.
 //
-//   A code that isn't right is tried with every other letter in each place, and with each two neighbours
+//   An invalid token is tried with every other letter in each place, and with each two neighbours
 //   exchanged. Where one of these makes it right, its group is the one to be looked at again.
 
 import Primitives
 
 package enum InvitationTextError: Error, Equatable, Sendable {
     case empty
-    /// A character that no code has.
+    /// A character that no join token has.
     case foreign(Character)
     /// So many letters are missing at the end; nil: at least some.
     case incomplete(missing: Int?)
@@ -55,7 +54,7 @@ extension JoinToken {
         guard isExact else { throw .length(expected: bytes.count) }
     }
 
-    /// Where one other letter, or two that change places, make it right.
+    /// Finds a typo: one changed letter, or two swapped ones, that would make the token valid.
     private static func slip(in values: [UInt8]) -> InvitationTextError? {
         guard values.count <= JoinTokenAlphabet.searchedMaximum else { return nil }
         let effects = values.indices.map { InvitationChecksum.effects(at: $0, of: values.count) }
@@ -84,7 +83,7 @@ extension JoinToken {
 
 /// A checksum is linear: what a changed bit does to it doesn't depend on the others.
 private enum InvitationChecksum {
-    /// The checksum against the one that is stated; zero where they are equal.
+    /// The computed checksum XOR the stated one; zero if they are equal.
     static func rest(of bytes: [UInt8]) -> UInt32 {
         guard bytes.count > 4 else { return 1 }
         return CRC32C.checksum(Array(bytes.dropLast(4))) ^ bytes.suffix(4).reduce(0) { $0 << 8 | UInt32($1) }
@@ -107,7 +106,7 @@ private enum InvitationChecksum {
 private enum JoinTokenAlphabet {
     static let alphabet = Array("0123456789abcdefghjkmnpqrstvwxyz")
     static let groupCount = 5
-    /// A code with host names may be longer, and its typing errors aren't looked for.
+    /// A token with host names may be longer, and its typing errors aren't looked for.
     static let searchedMaximum = 160
 
     static func text(of bytes: [UInt8]) -> String {

@@ -6,9 +6,9 @@
 //   JoinRequest                  ─────────▶
 //                                ◀─────────     JoinAnswer
 //
-// The invitation's secret keys the tag and is the handshake's pre-shared key: who hasn't read the code gets no
-// answer and can give none. The ephemeral keys keep what was said from those who read the code later. After the
-// first flight everything has two bytes of length before it.
+// The invitation's secret keys the tag and is the handshake's pre-shared key: a party without the join token gets no
+// answer and can give none. The ephemeral keys keep what was said from those who read the token later. After the first
+// flight everything has two bytes of length before it.
 //
 // The session does no I/O. Its owner hands it bytes as they come, and takes `takeOutput` to the wire.
 
@@ -26,7 +26,7 @@ package struct JoinSession {
     private let secret: InvitationSecret
     private let ephemeral: X25519KeyPair
     private var phase = Phase.awaitingFirstFlight
-    /// Less than one unit.
+    /// Buffered input: less than one unit.
     private var input: [UInt8] = []
     private var output: [UInt8] = []
 
@@ -161,7 +161,7 @@ package struct JoinSession {
             rs: nil, presharedKeys: [secret.presharedKey])
     }
 
-    /// There is one only.
+    /// All joins use this one topic.
     private static let topic = TopicID([UInt8](repeating: 0, count: 16))!
 }
 

@@ -7,8 +7,8 @@
 //   16 bytes   the secret
 //    4 bytes   CRC-32C of all before
 //
-// The secret opens the way in, once. The hash is for the joining host: even somebody else who has read the code
-// can't hand it a domain of their own.
+// The secret opens the way in, once. The hash is for the joining host: even somebody else who has read the token can't
+// hand it a domain of their own.
 
 import Identity
 import Primitives
@@ -32,7 +32,7 @@ package struct JoinToken: Hashable, Sendable {
         self.secret = secret
     }
 
-    /// Whether this is the bundle that the code was made with.
+    /// Whether this is the bundle that the token was made with.
     package func names(_ bundle: TrustBundle) -> Bool {
         isEqualInConstantTime(self.bundle, JoinToken.beginning(of: bundle))
     }
@@ -85,7 +85,7 @@ package struct JoinToken: Hashable, Sendable {
         guard self.addresses.count == addresses.count else { throw .malformed }
     }
 
-    /// Before the checksum is looked at: how long the code is depends on them. A place that can't be is nil.
+    /// Read before the checksum, since the token's length depends on the addresses. An invalid address is nil.
     private static func addresses(_ bytes: [UInt8]) throws(Refusal) -> (places: [Address?], end: Int) {
         var addresses: [Address?] = []
         var start = 0
@@ -106,7 +106,7 @@ package struct JoinToken: Hashable, Sendable {
 }
 
 extension JoinToken.Address {
-    /// Where a node listens unless it is told otherwise; a code leaves it out.
+    /// Where a node listens unless it is told otherwise; a token leaves it out.
     package static let usualPort: UInt16 = 7400
 
     package var port: UInt16 {
@@ -127,7 +127,7 @@ extension JoinToken.Address {
         }
     }
 
-    /// Of a place of this kind, without its first byte; nil for a kind that isn't known.
+    /// The length of an address of this kind, without its first byte; nil for a kind that isn't known.
     fileprivate static func byteCount(
         _ kind: UInt8, _ rest: ArraySlice<UInt8>
     ) throws(JoinToken.Refusal) -> Int? {
@@ -166,6 +166,6 @@ extension JoinToken.Address: CustomStringConvertible {
 
 extension Limits {
     package static let invitationEndpointsMaximum = 3
-    /// After it the code is of no use to anybody.
+    /// A join token expires after this time.
     package static let invitationLife = MonotonicTime.Duration.seconds(600)
 }

@@ -5,9 +5,9 @@ extension MeshPaths {
     package var managerKeyFile: String { trustDirectory + "/manager.key" }
     /// The hosts that this one's root has let in. It goes where the issuer's directory goes.
     package var hostsFile: String { issuerDirectory + "/hosts" }
-    /// Codes by which further hosts may come, as the issuer knows them: who may come, and who has.
+    /// The issuer's invitations: which hosts may join, and which have.
     package var invitationsFile: String { issuerDirectory + "/invitations" }
-    /// The secrets of those that are open, as the node needs them.
+    /// The secrets of open invitations, as the node needs them.
     package var invitationSecretsFile: String { tombstonesDirectory + "/invitations" }
     /// The hosts that this one's node has seen.
     package var knownHostsFile: String { tombstonesDirectory + "/hosts" }

@@ -3,13 +3,13 @@
 import Identity
 import Primitives
 
-/// When an invitation is over: by the clock that never steps and, after another boot, by the wall's.
+/// When an invitation expires: by the monotonic clock or, after a reboot, by the wall clock.
 package struct InvitationEnd: Hashable, Sendable {
     private let boot: String
     private let monotonic: MonotonicTime
     private let wall: WallTime
 
-    /// - Parameter boot: what the kernel calls the boot whose clock `time` is of.
+    /// - Parameter boot: the kernel's id of the boot in which `time` was measured.
     package init(_ time: MonotonicTime, in boot: String, at now: Now) {
         self.boot = boot
         monotonic = time
@@ -17,7 +17,7 @@ package struct InvitationEnd: Hashable, Sendable {
             time > now.monotonic ? now.wall + (time - now.monotonic) : now.wall - (now.monotonic - time)
     }
 
-    /// By the clock of this boot. One that lies further ahead than any can be is over: the wall's clock was set back.
+    /// The end on this boot's clock. An impossibly distant end counts as expired: the wall clock was set back.
     package func time(in boot: String, at now: Now) -> MonotonicTime {
         if !boot.isEmpty, boot == self.boot { return min(monotonic, now.monotonic + Limits.invitationLife) }
         let left = wall.milliseconds - now.wall.milliseconds

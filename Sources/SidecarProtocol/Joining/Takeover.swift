@@ -49,12 +49,12 @@ extension Limits {
 }
 
 extension Takeover {
-    /// Of the environment: tests shorten the silence by it.
+    /// The environment variable by which tests shorten the silence.
     package static let variable = "MESH_TAKEOVER_SECONDS"
 }
 
 extension MonotonicTime.Duration {
-    /// This span, unless the text is a smaller number of seconds.
+    /// This duration, unless the text is a smaller number of seconds.
     package func shortened(toSeconds text: String?) -> MonotonicTime.Duration {
         guard let seconds = text.flatMap({ UInt64($0) }), seconds > 0, seconds < milliseconds / 1000 else {
             return self

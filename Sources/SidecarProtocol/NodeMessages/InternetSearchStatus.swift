@@ -1,5 +1,5 @@
 // How the search for other hosts on the internet goes, as `mesh node status` and `mesh check` tell it; and under which
-// key of the hash table the hosts of a domain leave their addresses.
+// key of the DHT the hosts of a domain leave their addresses.
 
 import Identity
 import Primitives
@@ -10,13 +10,13 @@ package struct InternetSearchStatus: Hashable, Sendable {
     package var problem = ""
     /// Searches that have ended.
     package var searches: UInt64 = 0
-    /// Nodes of the hash table that have answered the last search.
+    /// Nodes of the DHT that have answered the last search.
     package var answered: UInt64 = 0
     /// Nodes that keep this host's address since.
     package var kept: UInt64 = 0
     /// Addresses that were found and aren't forgotten yet; anybody may have left them.
     package var found: UInt64 = 0
-    /// Of the found addresses those by which a host of the domain is connected.
+    /// Found addresses at which a host of the domain is connected.
     package var met: UInt64 = 0
 
     package init() {}
@@ -43,8 +43,8 @@ package struct InternetSearchStatus: Hashable, Sendable {
 }
 
 extension DiscoveryKey {
-    /// The 20 bytes under which the hosts of this domain find each other on a day: who doesn't know the domain can neither
-    /// guess them, nor tell that those of two days belong together.
+    /// The 20 bytes under which the hosts of this domain find each other on a day: an outsider can neither guess them,
+    /// nor tell that those of two days belong together.
     ///
     /// - Parameter day: counted from 1970, in UTC.
     package func meetingPlace(on day: Int64) -> [UInt8] {
@@ -53,7 +53,7 @@ extension DiscoveryKey {
             BLAKE2b.hash(Array("mesh/1 meeting place of a day".utf8) + number, key: bytes).prefix(20))
     }
 
-    /// Today's, and that of the day whose beginning or end is nearer: not all clocks are right.
+    /// Today's key, and that of the nearer adjacent day, since clocks may be wrong.
     package func meetingPlaces(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
         let halves = now.seconds / (12 * 60 * 60)
         let day = halves / 2
@@ -62,7 +62,7 @@ extension DiscoveryKey {
 }
 
 extension NodeConfiguration {
-    /// Public nodes of the hash table by which every program begins that uses it.
+    /// The DHT's usual public bootstrap nodes.
     package static let usualBootstrap = [
         "router.bittorrent.com:6881", "dht.transmissionbt.com:6881", "dht.libtorrent.org:25401",
     ]

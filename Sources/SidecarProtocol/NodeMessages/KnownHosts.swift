@@ -9,19 +9,19 @@ package struct KnownHost: Hashable, Sendable {
     package var issuerKeyID: [UInt8]
     /// Where its node listens; empty where it has never said so.
     package var endpoints: [Endpoint]
-    /// Of its mesh; empty for releases that don't tell.
+    /// The host's version of mesh; empty for releases that don't report it.
     package var version: String
     package var firstSeen: WallTime
     package var lastSeen: WallTime
     /// Connected with this host's node, or heard of through others'.
     package var isHere = false
     package var isOwn = false
-    /// Of its operator's and its policy key, by which it may operate the domain; empty where it has none.
+    /// The ids of its operator's and its policy key, by which it may operate the domain; empty where it has none.
     package var keyIDs: [[UInt8]] = []
     /// The workloads that it may run, by its issuer's certificate; empty where that isn't known. In the node's file alone,
     /// as the next one is.
     package var names: [IdentityPattern] = []
-    /// By its announcement.
+    /// As the host's announcement states it.
     package var readsSealedOrders = false
 
     /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
@@ -158,6 +158,6 @@ extension KnownHost {
 }
 
 extension Limits {
-    /// Of the register of hosts, and of the known ones.
+    /// The size limit for the files of registered and of known hosts.
     package static let hostsFileBytesMaximum = 1 << 20
 }

@@ -26,23 +26,23 @@ package enum ClientMessage: Hashable, Sendable {
     case status
     /// `mesh node reload`: take the config file over. Answered by `status`, or `refused`.
     case reload
-    /// About the signed policy: its head, a spec for it, a part of it, a beacon.
+    /// About the signed policy: its head, a request for it, a part of it, a beacon.
     case policy(PolicyMessage)
-    /// `mesh invite`: who knows the secret may ask to join, for a while. Answered by `status`, or `refused`.
+    /// `mesh invite`: a host that knows the secret may ask to join, for a while. Answered by `status`, or `refused`.
     case invite(InvitationSecret, for: MonotonicTime.Duration)
     /// `mesh hosts`.
     case hosts
     /// A callee that can't be connected to is asked to call back.
     case call(CallRoute)
-    /// The runner's: this host's zone by its labels; nil where they name none.
+    /// From the runner: this host's zone by its labels; nil where they name none.
     case zone(Zone?)
     case unknown(kind: UInt64)
 }
 
 /// From the node to a client.
 package enum NodeMessage: Hashable, Sendable {
-    /// The announcement's own bytes; its certificate is asked for by hash. Between nodes also for how long
-    /// others have held it, of which its time to live is the less.
+    /// The announcement's own bytes; its certificate is asked for by hash. Between nodes also for how long others have
+    /// held it, which is subtracted from its time to live.
     case announcement([UInt8], age: MonotonicTime.Duration = .seconds(0))
     /// The chain that was asked for.
     case certificate(leaf: [UInt8], issuer: [UInt8])
@@ -64,7 +64,7 @@ package enum NodeMessage: Hashable, Sendable {
     /// Between nodes: a `TrustRequest` of an issuer that the root has signed before, and its next certificate.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
-    /// Between nodes: what is new is named, asked for, and compared.
+    /// Between nodes: updates are offered by id, requested, and compared.
     case overlay(OverlayMessage)
     /// Between nodes: a `ManagerStatement`.
     case manager(statement: [UInt8])
@@ -113,7 +113,7 @@ package struct NodeStatus: Hashable, Sendable {
     package var configurationProblem: String
     /// Whether other hosts could connect to this one, when they tried last; nil before one has.
     package var isReachable: Bool?
-    /// Through which others reach this host's workloads, where they can't connect to it.
+    /// The relays through which others reach this host's workloads, where they can't connect to it.
     package var relays: [Endpoint] = []
     /// Connections between other hosts that go through this one.
     package var relayed: UInt64 = 0
@@ -142,7 +142,7 @@ package struct NodeStatus: Hashable, Sendable {
 }
 
 extension NodeStatus {
-    /// Nothing where nothing is known.
+    /// Empty if nothing is known.
     fileprivate var reach: [CBOR] {
         guard
             isReachable != nil || !relays.isEmpty || relayed > 0 || seenAt != nil || internet != nil
@@ -274,7 +274,7 @@ extension NodeMessage {
         switch kind {
         case 1:
             let age = fields.count > 1 ? try fields.unsigned(1, "announcement's age") : 0
-            // Nothing lives longer, so that the rest says no more.
+            // No announcement lives longer, so the age can be capped.
             self = .announcement(
                 try fields.bytes(0, "announcement", maximum: Limits.announcementBytesMaximum),
                 age: .milliseconds(min(age, Limits.announcementLifeMaximum.milliseconds)))

@@ -5,13 +5,13 @@ import Identity
 import Primitives
 
 package enum ReachMessage: Hashable, Sendable {
-    /// On its way to a callee.
+    /// A request on its way to a callee.
     case request(CallRoute)
     /// To the callee: a request, and where the host is whose issuer signed for the caller.
     case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
     /// Between nodes: "take calls for these, and let me know of each"; in the place of all before, or besides them.
     case relayMe([RelayedCallee], isAll: Bool)
-    /// And the answer.
+    /// The answer to `relayMe`.
     case relays(Bool)
     /// Between nodes: a call to this instance waits here.
     case waits(CallNumber, for: InstanceID)
@@ -22,7 +22,7 @@ package enum ReachMessage: Hashable, Sendable {
     case detours([Endpoint], isOpen: Bool)
 }
 
-/// A request to call back, as those see it who pass it on.
+/// A request to call back, as the forwarding nodes see it.
 package struct CallRoute: Hashable, Sendable {
     package var number: CallNumber
     package var callee: InstanceID
@@ -45,7 +45,7 @@ package struct CallRoute: Hashable, Sendable {
     }
 }
 
-/// By what a relay knows first flights to a callee on another host.
+/// The values by which a relay recognizes first flights to a callee on another host.
 package struct RelayedCallee: Hashable, Sendable {
     package var topic: TopicID
     package var tagKey: [UInt8]

@@ -3,7 +3,7 @@ import Primitives
 
 /// Why a handshake or a record is refused. Whichever it is, the state is as it was before the call.
 package enum NoiseError: Error, Equatable, Sendable {
-    /// The call is out of turn, or the handshake is complete.
+    /// The other side is to write next, or the handshake is complete.
     case outOfTurn
     /// The message would have, or has, this many bytes: more than `Limits.noiseMessageBytesMaximum`.
     case messageTooLong(Int)
@@ -32,7 +32,7 @@ package struct CipherState {
     private var cipher: AEAD?
     /// `n`: the nonce of the next message.
     package private(set) var nonce: UInt64 = 0
-    /// Blocks of 16 bytes that this key has met: those of each message, a begun one whole, and one for its tag.
+    /// Blocks of 16 bytes processed under this key: those of each message, rounded up, and one for its tag.
     package internal(set) var blockCount: UInt64 = 0
 
     /// InitializeKey; nil for no key yet.

@@ -34,11 +34,11 @@ package struct HandshakePattern: Hashable, Sendable {
         name: "XX", messages: [[.e], [.e, .ee, .s, .es], [.s, .se]])
 
     // swift-format-ignore: AlwaysUseLowerCamelCase
-    /// One message for who has a static key.
+    //  A single message to the owner of a static key.
     package static let N = HandshakePattern(name: "N", responderPreMessage: [.s], messages: [[.e, .es]])
 
     // swift-format-ignore: AlwaysUseLowerCamelCase
-    /// Between two who know one secret, and nothing else of each other.
+    //  Between two parties that share a secret, and know nothing else of each other.
     package static let NNpsk0 = HandshakePattern(
         name: "NNpsk0", messages: [[.psk, .e], [.e, .ee]])
 }

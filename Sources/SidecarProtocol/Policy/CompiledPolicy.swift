@@ -1,4 +1,4 @@
-// A policy as it is decided by.
+// A policy, indexed for decisions.
 //
 // Time is judged by two clocks: the wall clock, and the time that the wall clock would show had nobody set
 // it since the policy was adopted. A lock, or a deny rule, holds while either says so; an allow rule only
@@ -33,7 +33,7 @@ package struct CompiledPolicy: Sendable {
     package let head: PolicyHead
     private let allows: PolicyIndex
     private let denies: PolicyIndex
-    /// Of the rules about channels.
+    /// The index of the rules about channels.
     private let channelAllows: PolicyIndex
     private let channelDenies: PolicyIndex
     private var revokedNames: [WorkloadName: Int] = [:]
@@ -100,7 +100,7 @@ package struct CompiledPolicy: Sendable {
             .map { document.channelRules[$0].location($0) }
     }
 
-    /// Why somebody may have no flow, and no session, at all; nil where he may.
+    /// Why a subject may have no flow or session at all; nil if it may.
     package func refusal(of subject: PolicySubject, at time: PolicyTime) -> PolicyVerdict? {
         if let index = revocation(of: subject) {
             let revocation = document.revocations[index]
@@ -118,7 +118,7 @@ package struct CompiledPolicy: Sendable {
         return nil
     }
 
-    /// Whether everything of this certificate, or of what signed it, has ended.
+    /// Whether this certificate, or its signer, is revoked.
     package func isRevoked(_ subject: PolicySubject) -> Bool { revocation(of: subject) != nil }
 
     /// Whether a policy key, or an issuer's, is revoked.
@@ -153,7 +153,7 @@ package struct CompiledPolicy: Sendable {
 
 /// The moments at which what a policy says changes by itself.
 private struct PolicyBoundaries: Sendable {
-    /// Rising.
+    /// In ascending order.
     private let moments: [WallTime]
     /// Minutes after midnight, rising.
     private let minutes: [UInt16]

@@ -1,4 +1,4 @@
-// The sign of life of whoever guards a domain's policy.
+// A signed heartbeat from the party that guards a domain's policy.
 //
 // A domain whose policy names freshness keys lets no flow live longer than a lease after the last beacon
 // that was signed with one of them. A beacon says when it was made, and nothing else.
@@ -9,7 +9,7 @@ import Primitives
 package struct FreshnessBeacon: Hashable, Sendable {
     package let trustDomain: TrustDomainID
     package let issuedAt: WallTime
-    /// Of the key that signed it: 16 bytes.
+    /// The id of the key that signed it: 16 bytes.
     package let keyID: [UInt8]
     private let signed: SignedBytes
 
@@ -19,7 +19,7 @@ package struct FreshnessBeacon: Hashable, Sendable {
         static let keyID: UInt64 = 4
     }
 
-    /// - Returns: what travels.
+    /// - Returns: the bytes to send.
     package static func signed(
         of trustDomain: TrustDomainID, at now: WallTime, by key: SigningKeyPair
     ) -> [UInt8] {
@@ -64,7 +64,7 @@ package struct Freshness: Sendable {
 
     package init() {}
 
-    /// - Returns: whether the beacon prolongs what there is.
+    /// - Returns: whether the beacon extends `until`.
     package mutating func take(
         _ bytes: [UInt8], for policy: PolicyDocument, at now: Now
     ) throws(PolicyError) -> Bool {

@@ -15,7 +15,7 @@ extension PolicyDocument {
         static let locks: UInt64 = 9
         static let freshnessKeys: UInt64 = 10
         static let settles: UInt64 = 11
-        /// Of the second schema, and even: who doesn't know them goes on without.
+        /// Keys of the second schema. They are even, so a reader that doesn't know them skips them.
         static let splits: UInt64 = 66
         static let channelRules: UInt64 = 68
         static let internet: UInt64 = 70
@@ -58,7 +58,7 @@ extension PolicyDocument {
         discovery = read.known.isTrue(Key.internet) ? .internet : .configs
         let encodedRules = try PolicyDocument.rules(read.known, Key.rules)
         let channelRules = try PolicyDocument.rules(read.known, Key.channelRules)
-        // Before the work, not after it.
+        // Check the limits before parsing the rules.
         guard encodedRules.count <= Limits.policyRulesMaximum,
             channelRules.count <= Limits.policyChannelRulesMaximum
         else { throw .invalid(field: "number of rules") }

@@ -12,7 +12,7 @@
 //   reader doesn't know would make a rule match more than it was meant to, so any unknown field of theirs
 //   refuses the whole document.
 //
-//   Rules about single channels are a list of their own, which who has no channels passes over.
+//   Rules about single channels are a list of their own, which a reader without channels skips.
 //
 //   Rules lie in the document as byte strings, each a canonical item of its own, so that a reader of a
 //   hundred thousand holds one of them at a time as a tree.
@@ -39,7 +39,7 @@ package struct PolicyDocument: Hashable, Sendable {
         package var name: String { self == .deny ? "deny" : "configs" }
     }
 
-    /// By what hosts find each other, besides what each one's own `node.yaml` says.
+    /// How hosts find each other, besides what each one's own `node.yaml` says.
     package enum Discovery: Hashable, Sendable, CaseIterable {
         case configs
         case internet
@@ -54,7 +54,7 @@ package struct PolicyDocument: Hashable, Sendable {
     package var mode: Mode
     package var unmatched: Unmatched
     package var rules: [PolicyRule] = []
-    /// Those that name channels; of a later schema.
+    /// Rules that name channels; of a later schema.
     package var channelRules: [PolicyRule] = []
     package var revocations: [PolicyRevocation] = []
     package var locks: [PolicyLock] = []
@@ -62,11 +62,11 @@ package struct PolicyDocument: Hashable, Sendable {
     package var freshnessKeys: [SigningPublicKey] = []
     /// Heads of earlier epochs that this document replaces, also where they stood against each other.
     package var settles: [PolicyHead] = []
-    /// Shares of versions; of a later schema, and passed over by who doesn't know them.
+    /// Shares of versions; of a later schema, and skipped by readers that don't know them.
     package var splits: [TrafficSplit] = []
     /// Of a later schema, too.
     package var discovery = Discovery.configs
-    /// By which it is joined with others; of a later schema, too.
+    /// The history by which concurrent policies are merged; of a later schema, too.
     package var ledger: PolicyLedger?
     package internal(set) var version = StructureVersion()
     /// Fields of a later version, kept as they came.
@@ -86,14 +86,14 @@ package struct PolicyDocument: Hashable, Sendable {
 }
 
 extension PolicyDocument {
-    /// Of issuers, policy keys and operators' keys that are revoked; none while the policy is only tried.
+    /// The ids of revoked issuers, policy keys and operators' keys; empty in audit mode.
     package var revokedKeyIDs: Set<[UInt8]> {
         guard mode == .enforce else { return [] }
         return Set(revocations.compactMap { if case .issuer(let keyID) = $0.subject { keyID } else { nil } })
     }
 }
 
-/// An end of everything that a certificate was good for, permanently.
+/// A permanent withdrawal of all of a certificate's rights.
 package struct PolicyRevocation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable, CustomStringConvertible {
         case identity(WorkloadName)
@@ -122,7 +122,7 @@ package struct PolicyRevocation: Hashable, Sendable {
     }
 }
 
-/// A stop for a time: no flow from or to whom it matches.
+/// A temporary block of all flows from or to the matching workloads.
 package struct PolicyLock: Hashable, Sendable {
     package var pattern: IdentityPattern
     package var until: WallTime
@@ -147,7 +147,7 @@ extension Limits {
     package static let policyNameBytesMaximum = 63
     /// Why something is revoked or locked.
     package static let policyReasonBytesMaximum = 128
-    /// Patterns, versions, executables and labels of one end of a rule, and its topics and channels: of each.
+    /// The limit for each list of a rule: an end's patterns, versions, executables and labels; topics; channels.
     package static let policyListMaximum = 16
     package static let policyPortsMaximum = 64
     /// Entries of the index that a policy is decided by: patterns of both ends multiplied, and ports.

@@ -21,7 +21,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     case badSignature
     /// The policy says that it was signed when the policy key's certificate wasn't valid.
     case signedOutsideCertificate
-    /// By how much it comes from the future, skew taken off.
+    /// How far the issue time lies in the future, beyond the allowed skew.
     case notYetIssued(milliseconds: Int64)
     case olderEpoch(UInt64, held: UInt64)
     /// Two policies of one epoch stand against each other; only a policy that settles both is taken.
@@ -32,7 +32,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
     case unknownFreshnessKey(keyID: [UInt8])
     /// A beacon that is past the lease, by how much.
     case staleBeacon(milliseconds: Int64)
-    /// No newer than the one at hand.
+    /// The beacon is no newer than the one held.
     case repeatedBeacon
 
     package var description: String {
@@ -64,7 +64,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
         }
     }
 
-    /// Of refusals that rest on what is held already.
+    /// Describes the refusals that depend on what is already held.
     private var descriptionOfState: String {
         switch self {
         case .notYetIssued(let milliseconds):

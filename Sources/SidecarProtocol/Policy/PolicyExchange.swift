@@ -1,4 +1,4 @@
-// How a newer policy gets here from whoever has it first.
+// Fetches a newer policy from the first peer that has it.
 //
 // Theory of operation
 //
@@ -20,13 +20,13 @@ import Primitives
 package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     package enum Event: Sendable {
         case send(Peer, PolicyMessage)
-        /// Read this aside, and hand it to `read`.
+        /// Parse these bytes off the event loop, and pass the result to `read`.
         case toBeRead([UInt8], as: PolicyHead)
         /// In force from now on: persist it, and state it to everyone. The store may hold others beside it.
         case adopted(SignedPolicy)
         /// Another policy stands beside the first.
         case conflict(SignedPolicy)
-        /// A beacon that prolongs what there is, and who brought it.
+        /// A beacon that extends freshness, and its sender.
         case beacon([UInt8], from: Peer?)
         case refused(PolicyError, from: Peer?)
     }
@@ -39,7 +39,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         var partsLeft = Limits.policyPartsOfRequest
         var answerDue: MonotonicTime
         var end: MonotonicTime
-        /// All of it has come, and it is read aside.
+        /// The whole policy has arrived, and is being parsed off the event loop.
         var isBeingRead = false
     }
 
@@ -79,7 +79,7 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
 // MARK: - What comes in
 
 extension PolicyExchange {
-    /// - Parameter partBytes: what a part may have that is sent to this peer.
+    /// - Parameter partBytes: the largest part that is sent to this peer.
     package mutating func handle(
         _ message: PolicyMessage, from peer: Peer, partBytes: Int = Limits.policyPartBytesMaximum,
         bundle: TrustBundle, at now: Now
@@ -135,7 +135,7 @@ extension PolicyExchange {
         } catch .repeatedBeacon { return [] } catch { return [.refused(error, from: peer)] }
     }
 
-    /// To be asked once a policy has come: a beacon isn't said again, and the next one takes seconds.
+    /// Call this once a policy has arrived: beacons aren't resent, and the next one takes seconds.
     package mutating func judgeEarlyBeacon(at now: Now) -> [Event] {
         guard transfer == nil, let beacon = earlyBeacon else { return [] }
         earlyBeacon = nil
@@ -163,7 +163,7 @@ extension PolicyExchange {
         return end(transfer, with: result, at: now, bundle: bundle)
     }
 
-    /// Other roots are believed: what was refused may be right now.
+    /// The trusted roots have changed: a refused policy may be valid now.
     package mutating func trustChanged() { refused = [] }
 
     package mutating func deadline(at now: MonotonicTime) -> [Event] {

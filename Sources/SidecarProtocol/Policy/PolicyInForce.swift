@@ -1,4 +1,4 @@
-// The policy that a sidecar decides by, with what time has to say about it.
+// The policy that a sidecar decides by, with its clocks and freshness.
 
 import Identity
 import Primitives

@@ -170,7 +170,7 @@ struct PolicyIndex: Sendable {
         return found == .max ? nil : Int(found)
     }
 
-    /// The patterns that match a name, as far as any rule has them.
+    /// The patterns that match a name, if any rule has them.
     private func variants(_ workload: WorkloadName) -> [UInt64] {
         variants(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }
@@ -217,7 +217,7 @@ extension PolicyRule {
 }
 
 extension PolicyIndex.Condition {
-    /// This one, and all that are met wherever it is.
+    /// This condition, and all that are met wherever it is.
     fileprivate var covering: [PolicyIndex.Condition] {
         switch self {
         case .fromVersion(let version): version.covering.map { .fromVersion($0) }

@@ -1,4 +1,4 @@
-// How policies that were signed on hosts which hadn't heard each other become one, without loss.
+// Lossless merging of policies that were signed on hosts which hadn't heard from each other.
 //
 // Theory of operation
 //
@@ -17,15 +17,15 @@ import Primitives
 package struct PolicyLedger: Hashable, Sendable {
     package struct Turns: Hashable, Sendable {
         package var count: UInt64
-        /// Of a lock: when its time is over, and its turns are forgotten. Nil for a revocation.
+        /// For a lock: when its time is over, and its turns are forgotten. Nil for a revocation.
         package var until: WallTime?
     }
 
-    /// Of the policy that it was written for.
+    /// The epoch of the policy that the ledger was written for.
     package var epoch: UInt64
-    /// When the rules were signed that hold.
+    /// When the current rules were signed.
     package var rulesSince: WallTime
-    /// Of locks and revocations that were taken back at some time, by `PolicyDocument.id(of:)`.
+    /// The turns of locks and revocations that were taken back at some time, by `PolicyDocument.id(of:)`.
     package var turns: [[UInt8]: Turns] = [:]
 
     package init(epoch: UInt64, rulesSince: WallTime) {
@@ -49,7 +49,7 @@ extension PolicyDocument {
         Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
     }
 
-    /// All turns that it knows of, those of what it names included.
+    /// All turns that the policy knows, including those of its current locks and revocations.
     private var turns: [[UInt8]: PolicyLedger.Turns] {
         var turns = ledger?.turns ?? [:]
         var named: Set<[UInt8]> = []
@@ -66,7 +66,7 @@ extension PolicyDocument {
         return turns
     }
 
-    /// Whether all that a file says is the same.
+    /// Whether both policies agree in everything that a policy file sets.
     package func hasRules(of other: PolicyDocument) -> Bool {
         mode == other.mode && unmatched == other.unmatched && discovery == other.discovery
             && rules == other.rules && channelRules == other.channelRules && splits == other.splits

@@ -1,8 +1,8 @@
 // Messages that spread a policy between two parties: sidecars inside their session, a sidecar and its node, nodes of
 // two hosts, and `mesh policy apply` and a node.
 //
-// Each states its head; who has the older one asks for the newer, part by part, since a policy may be
-// larger than a record. A request is answered by several parts, so that a long policy takes few turns.
+// Each states its head; the side with the older one asks for the newer, part by part, since a policy may be larger than
+// a record. A request is answered by several parts, so that a long policy takes few turns.
 
 import Identity
 import Primitives
@@ -15,7 +15,7 @@ package enum PolicyMessage: Hashable, Sendable {
     case part(PolicyPart)
     /// A `FreshnessBeacon`, as signed.
     case beacon([UInt8])
-    /// Of a later version; to be skipped.
+    /// A message of a later version; to be skipped.
     case unknown(kind: UInt64)
 }
 
@@ -23,7 +23,7 @@ package enum PolicyMessage: Hashable, Sendable {
 package struct PolicyPart: Hashable, Sendable {
     package var head: PolicyHead
     package var offset: UInt32
-    /// Of the whole policy: at most `Limits.policyBytesMaximum`.
+    /// The size of the whole policy: at most `Limits.policyBytesMaximum`.
     package var total: UInt32
     package var bytes: [UInt8]
 
@@ -75,9 +75,9 @@ extension PolicyPart {
 }
 
 extension Limits {
-    /// Of a policy, in one message of a session or to a node.
+    /// Bytes of a policy, in one message of a session or to a node.
     package static let policyPartBytesMaximum = 32 << 10
-    /// Between nodes, whose records are small.
+    /// The same limit between nodes, whose records are small.
     package static let policyPartBytesBetweenNodes = 3 << 10
     /// Parts that answer one request.
     package static let policyPartsOfRequest = 8

@@ -45,7 +45,7 @@ package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension PolicyDocument {
-    /// Everything that can't be meant, rule by rule.
+    /// All mistakes in the policy, rule by rule.
     package var problems: [PolicyProblem] {
         var problems: [PolicyProblem] = []
         for rules in [rules, channelRules] {
@@ -119,7 +119,7 @@ extension PolicyRule {
         return problems
     }
 
-    /// With its lists in order, so that two rules which say the same are equal.
+    /// The rule with its lists in order, so that two rules which say the same are equal.
     fileprivate var ordered: PolicyRule {
         var rule = self
         rule.ports = ports.map { Array(Set($0)).sorted() }

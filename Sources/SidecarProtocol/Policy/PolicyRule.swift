@@ -16,7 +16,7 @@ package struct PolicyRule: Hashable, Sendable {
     package struct Party: Hashable, Sendable {
         /// The name must match one of these; a whole namespace is `namespace/*`, everybody `*/*`.
         package var patterns: [IdentityPattern]
-        /// All of these, as the certificate states them.
+        /// The certificate must have all of these labels.
         package var labels: [String: String] = [:]
         /// The version must match one of these, as a `VersionPrefix`; nil: any.
         package var versions: [String]?
@@ -90,7 +90,7 @@ package struct PolicySubject: Hashable, Sendable {
     package var issuerKeyID: [UInt8] = []
     package var serial: UInt64?
 
-    /// Somebody of whom nothing but the name is known.
+    /// A subject of which only the name is known.
     package init(_ workload: WorkloadName) { self.workload = workload }
 
     /// Nil for a certificate that isn't a workload's.
@@ -112,13 +112,13 @@ package struct PolicyQuestion: Hashable, Sendable {
     package var from: PolicySubject
     package var to: PolicySubject
     package var port: ServicePort
-    /// Where it is about channels.
+    /// Set for a question about channels.
     package var channel: Channel?
     /// Other names of the same flow: what a rule denies to one of them is denied, and a rule that allows one is enough.
     package var beside: [PolicyQuestion] = []
 
     package enum Channel: Hashable, Sendable {
-        /// Whether there may be any.
+        /// Asks whether any channel is allowed.
         case any
         case named([UInt8])
     }

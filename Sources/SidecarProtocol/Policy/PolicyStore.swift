@@ -19,7 +19,7 @@ import Primitives
 
 package struct PolicyStore: Sendable {
     package enum Change: Hashable, Sendable {
-        /// The highest from now on; others may stand beside it.
+        /// The highest policy from now on; others may stand beside it.
         case adopted
         /// The policy is in force beside those already held.
         case conflict
@@ -46,10 +46,10 @@ package struct PolicyStore: Sendable {
 
     package var current: SignedPolicy? { policies.first }
 
-    /// The highest one that counts.
+    /// The highest policy whose key isn't revoked.
     package var leading: SignedPolicy? { policies.standing.first }
 
-    /// Others that stand beside the current one.
+    /// Concurrent policies that stand beside the current one.
     package var rivals: ArraySlice<SignedPolicy> { policies.dropFirst() }
 
     package var rival: SignedPolicy? { rivals.first }
@@ -75,7 +75,7 @@ package struct PolicyStore: Sendable {
             && !policies.standing.contains { $0.document.settles.contains(head) }
     }
 
-    /// Takes a policy over that `bundle` stands by.
+    /// Adopts a policy that `bundle` verifies.
     package mutating func take(
         _ policy: SignedPolicy, bundle: TrustBundle
     ) throws(PolicyError) -> Change {
@@ -179,12 +179,12 @@ extension SignedPolicy {
 }
 
 extension [SignedPolicy] {
-    /// Of policies that are held together, those that count: no other one that counts revokes their keys.
+    /// The policies that count: no other policy that counts revokes their keys.
     package var standing: [SignedPolicy] {
         count < 2 ? self : filter { !isEnded($0, besides: [$0.head]) }
     }
 
-    /// Of issuers, policy keys and operators' keys.
+    /// The ids of revoked issuers, policy keys and operators' keys.
     package var revokedKeyIDs: Set<[UInt8]> {
         standing.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
     }

@@ -10,7 +10,7 @@ package struct PortProxyRules: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         package var publication: Publication
         package var decision: Decision
-        /// Where it leads, if not to this workload.
+        /// Where the port leads, if not to this workload.
         package var way: PortTarget?
 
         package init(publication: Publication, decision: Decision, way: PortTarget? = nil) {
@@ -34,7 +34,7 @@ package struct PortProxyRules: Hashable, Sendable {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
 
-    /// Whether a client may use a line that leads to a callee, now that the lines may be others.
+    /// Whether a client may use a line that leads to a callee, now that the lines may have changed.
     package func decision(_ line: Publication, client: IPAddress) -> Decision {
         let index = entries.firstIndex {
             $0.publication.hasSocket(of: line) && $0.publication.callee == line.callee
@@ -69,10 +69,10 @@ package struct PortProxyReport: Hashable, Sendable {
 
     package var event: Event
     package var client: Endpoint
-    /// The workload's.
+    /// The workload's port.
     package var port: ServicePort
     package var rule: String
-    /// To the client, and from it.
+    /// Bytes sent to the client, and received from it.
     package var sent: UInt64
     package var received: UInt64
     package var milliseconds: UInt64
@@ -95,7 +95,8 @@ package struct PortProxyReport: Hashable, Sendable {
 }
 
 extension PolicyQuestion {
-    /// About a flow inside the mesh. A flow from a gateway, or from the callee's own port proxy, comes from outside, too.
+    /// The question about a flow inside the mesh. A flow from a gateway, or from the callee's own port proxy, comes from outside,
+    /// too.
     package static func flow(from: PolicySubject, to: PolicySubject, _ port: ServicePort) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
         guard from.workload.isOfMesh, let outside = PolicySubject.outside else { return question }
@@ -107,7 +108,7 @@ extension PolicyQuestion {
         return question
     }
 
-    /// About clients from outside, at a line of `publish`: whom they are for, and which workload lets them in.
+    /// The question about clients from outside, at a line of `publish`: whom they are for, and which workload lets them in.
     package static func entry(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuestion? {

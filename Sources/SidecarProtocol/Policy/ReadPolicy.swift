@@ -1,6 +1,6 @@
 import Primitives
 
-/// A policy that was read and indexed: what takes long where it has many rules, and needs nothing but its bytes.
+/// A parsed and indexed policy. That work is slow for many rules, and needs only the policy's bytes.
 ///
 /// 100,000 rules measured 1.3 s to read and 0.5 s to index, in which an event loop would move nothing.
 package struct ReadPolicy: Sendable {

@@ -8,7 +8,7 @@
 import Identity
 import Primitives
 
-/// To have one means only that it is well formed: `TrustBundle.verify` says whether to believe it.
+/// A value is only well formed: `TrustBundle.verify` decides whether to trust it.
 package struct SignedPolicy: Sendable, Hashable {
     package let document: PolicyDocument
     package let certificate: Certificate
@@ -67,7 +67,7 @@ extension PolicyDocument {
         return try sealed(by: key, certificate: certificate)
     }
 
-    /// Signs without a look at the rules; for tests of those who read.
+    /// Signs without checking the rules; for tests of readers.
     package func sealed(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {
@@ -80,7 +80,7 @@ extension PolicyDocument {
 // MARK: - Verifying
 
 extension TrustBundle {
-    /// Whether the domain stands by this policy.
+    /// Whether the domain trusts this policy.
     ///
     /// The key's certificate must have been valid when the policy was issued: what was in force stays so
     /// after the certificate has ended, since a revocation mustn't end with it.

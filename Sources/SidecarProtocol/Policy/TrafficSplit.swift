@@ -10,7 +10,7 @@ package struct TrafficSplit: Hashable, Sendable {
     package struct Share: Hashable, Sendable {
         /// As it was written; it covers what `VersionPrefix` says.
         package var version: String
-        /// Of the sum of all.
+        /// Relative to the sum of all weights.
         package var weight: UInt32
 
         package init(_ version: String, _ weight: UInt32) {
@@ -31,7 +31,7 @@ package struct TrafficSplit: Hashable, Sendable {
     }
 }
 
-/// The same, as it is chosen by.
+/// A traffic split, prepared for choosing versions.
 package struct VersionShares: Sendable {
     package let since: WallTime
     package let versions: [VersionPrefix]
@@ -46,7 +46,7 @@ package struct VersionShares: Sendable {
         weights = known.map(\.1)
     }
 
-    /// Whose share a version belongs to: the longest that covers it.
+    /// The share that a version belongs to: the longest prefix that covers it.
     package func position(of version: VersionPrefix?) -> Int? {
         guard let version else { return nil }
         return versions.indices.filter { versions[$0].covers(version) }
@@ -72,7 +72,7 @@ extension TrafficSplit {
         }
     }
 
-    /// Some versions, each once, of which one at least has a weight.
+    /// Whether the split is valid: some versions, each once, at least one with a weight.
     var isPossible: Bool {
         let labels = shares.compactMap { VersionPrefix($0.version)?.label }
         return (1...Limits.splitSharesMaximum).contains(shares.count) && labels.count == shares.count

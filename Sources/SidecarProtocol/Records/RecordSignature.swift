@@ -16,7 +16,7 @@ import Primitives
 
 /// The statement in a signature line. Its instance, incarnation and time are the line's own members.
 package struct RecordSignature: Hashable, Sendable {
-    /// Why it stands where it stands.
+    /// Why the signature was written at this point.
     package enum Mark: String, Hashable, Sendable, CaseIterable {
         /// A sidecar begins to write here.
         case begin
@@ -73,7 +73,7 @@ package struct RecordSigner: Sendable {
     package private(set) var certificates: [[UInt8]] = []
     private var hasBegun = false
     private var unsignedLines = 0
-    /// When the first of them was written.
+    /// When the first unsigned line was written.
     private var unsignedSince: MonotonicTime?
 
     package init(instance: InstanceID, incarnation: UInt64) {

@@ -21,7 +21,7 @@ package struct RefusalTable: Sendable {
 
     package init(room: Int = Limits.refusalsMaximum) { self.room = room }
 
-    /// The last ones first.
+    /// The most recent first.
     package var sorted: [Entry] {
         entries.values.sorted {
             ($0.last.milliseconds, $0.record.attempt?.name ?? "")
@@ -29,7 +29,7 @@ package struct RefusalTable: Sendable {
         }
     }
 
-    /// Where there are as many as are told apart, all that follow are one more, of this name.
+    /// Once the table is full, further refusals are counted together under this name.
     package static let others = "others"
 
     /// - Parameter isSecondHalf: whether it comes with another, as a question for IPv6 does with one for IPv4,
@@ -52,7 +52,7 @@ package struct RefusalTable: Sendable {
         return record
     }
 
-    /// A line for each that came more than once, with how often; the table is empty then.
+    /// A line for each refusal that came more than once, with how often; the table is empty then.
     package mutating func takeRepetitions() -> [FlowRecord] {
         defer { entries = [:] }
         return sorted.reversed().filter { $0.count > 1 }.map { entry in
@@ -65,6 +65,6 @@ package struct RefusalTable: Sendable {
 }
 
 extension Limits {
-    /// Names and ports that one workload was refused, told apart.
+    /// Distinct refused names and ports that are tracked for one workload.
     package static let refusalsMaximum = 256
 }

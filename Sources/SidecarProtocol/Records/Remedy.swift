@@ -7,14 +7,14 @@ import Workloads
 package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     package let description: String
 
-    /// Between whom something was refused, as records tell it.
+    /// The parties and the rule of a refusal, as records give them.
     package struct Refusal {
         package var rule: String
         package var direction: FlowDirection
         package var source: WorkloadName?
         /// Nil outside the mesh.
         package var destination: WorkloadName?
-        /// Of a destination outside: `example.com`, `192.0.2.1:443`.
+        /// A destination outside the mesh: `example.com`, `192.0.2.1:443`.
         package var address: String
         /// 0 where only a name was asked for.
         package var port: UInt16

@@ -26,7 +26,7 @@ package struct FlowOpen: Hashable, Sendable {
 package struct FlowAccount: Hashable, Sendable {
     /// The caller's program had ended its half.
     package var hasCallerEnded: Bool
-    /// From its first word to the first answer.
+    /// The time from the caller's first bytes to the first answer.
     package var answerTimeout: MonotonicTime.Duration?
 
     package init(hasCallerEnded: Bool, answerTimeout: MonotonicTime.Duration?) {
@@ -55,8 +55,8 @@ package struct Verdicts: Hashable, Sendable {
         package var verdict: Verdict
         /// The rule that decided, as records print it: `accepts[0] default/client`, `no rule`.
         package var rule: String
-        /// Allowed, but the program has yet to open the port: an instance that has is the better one. Of a port that is
-        /// down: the instance is being replaced.
+        /// Allowed, but the program has yet to open the port: an instance that has is the better one. For a port that
+        /// is down: the instance is being replaced.
         package var isStarting: Bool
 
         package init(port: ServicePort, verdict: Verdict, rule: String, isStarting: Bool = false) {
@@ -168,7 +168,7 @@ extension ControlFrame {
         } catch { throw .malformedFrame(type: type.rawValue) }
     }
 
-    /// Nil where a newer version says it in another way: the frame is one that may be skipped.
+    /// Nil where a newer version encodes it differently: the frame is one that may be skipped.
     private static func bundle(_ item: CBOR) -> ControlFrame? {
         item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(bundle)
     }
@@ -233,7 +233,7 @@ extension FlowAccount {
         return out
     }
 
-    /// Nil where a newer version says it in another way.
+    /// Nil where a newer version encodes it differently.
     fileprivate init?(reading body: UnsafeRawBufferPointer) {
         guard body.count >= 5 else { return nil }
         let microseconds = UInt64(body.bigEndian(at: 1, as: UInt32.self))

@@ -18,11 +18,11 @@ package final class CredentialSource {
     /// from now on.
     func isFirst(_ flight: FirstFlight) -> Bool { answered.insert(flight) }
 
-    /// For who looks at first flights before they come here.
+    /// The keys for a gate that checks first flights before they reach a session.
     package var firstFlightKeys: FirstFlightKeys {
         var keys = FirstFlightKeys(
             domain: current.bundle.id, staticKeys: ([current] + replaced).map(\.staticKey.publicKey))
-        // Of peers that were asked to connect.
+        // The key for peers that were asked to call back.
         keys.add(
             [FirstFlight.tagKey(discoveryKey: current.discoveryKey.bytes)], for: .called,
             of: current.bundle.id)

@@ -6,7 +6,7 @@ package struct DialTarget: Hashable, Sendable {
     /// Tried once the others have had so much time, or at once where they have failed and nothing else is awaited.
     package var relays: [Endpoint] = []
     package var relayTimeout = MonotonicTime.Duration.seconds(0)
-    /// Somebody may connect instead.
+    /// The callee may call back instead.
     package var awaitsCall = false
     package var staticKey: X25519PublicKey
     /// The peer's certificate must name this workload.
@@ -15,7 +15,7 @@ package struct DialTarget: Hashable, Sendable {
     package var topic: TopicID
     /// The versions that the announcement states.
     package var versions: ClosedRange<UInt8>
-    /// Where it may run on this host, and be reached by a shorter way.
+    /// Set if the instance may run on this host, and be reached by a shorter path.
     package var instance: InstanceID?
 
     package init(

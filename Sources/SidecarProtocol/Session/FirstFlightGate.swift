@@ -1,14 +1,13 @@
 import Identity
 
-/// Whether a connection is worth a session: a look at its first flight, cheap enough to be had before anything
-/// is made for it.
+/// A cheap check of a connection's first flight, before a session is allocated for it.
 ///
 /// A session looks at the flight again. Keys that have ended since pass here and no further.
 package struct FirstFlightGate: Sendable {
     package enum Verdict: Hashable, Sendable {
-        /// More has to come before it can be told.
+        /// More bytes are needed.
         case incomplete
-        /// Right, and the first time that it comes.
+        /// The flight is valid, and no replay.
         case passes
         case refused
     }
@@ -51,10 +50,10 @@ package struct FirstFlightKeys: Sendable {
 
     private var tagKeys: [Goal: [[UInt8]]] = [:]
 
-    /// Nobody's: every flight is refused.
+    /// No keys: every flight is refused.
     package init() {}
 
-    /// A sidecar's own, the newest first.
+    /// A sidecar's own keys, the newest first.
     package init(domain: TrustDomainID, staticKeys: [X25519PublicKey]) {
         self.init()
         add(staticKeys.map { FirstFlight.tagKey(staticKey: $0) }, for: .xk, of: domain)

@@ -33,11 +33,11 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case rekey2 = 0x31
     case rekey3 = 0x32
     case rekeyed = 0x33
-    /// A `PolicyMessage`. Who doesn't know it skips it, and keeps the policy that it has.
+    /// A `PolicyMessage`. A peer that doesn't know it skips it, and keeps the policy that it has.
     case policy = 0x80
     /// Number of the sender's trust bundle.
     case bundle = 0x81
-    /// The callee's port that the next datagrams of the stream come from, or go to. Who doesn't know it takes
+    /// The callee's port that the next datagrams of the stream come from, or go to. A peer that doesn't know it takes
     /// them for the asked port's.
     case port = 0x82
     /// A descriptor comes with these bytes: the connection that the stream is about. Between sidecars of one host.

@@ -62,11 +62,11 @@ package struct HandshakeSlots<Connection: Hashable> {
     private let capacity: HandshakeCapacity
     /// The oldest first.
     private var silent: [Slot] = []
-    /// How many of them each source has; none has 0.
+    /// The number of silent connections of each source; no entry is 0.
     private var shares: [ConnectionSource: Int] = [:]
     private var handshaking: [Connection] = []
     private var rates: [ConnectionSource: TokenBucket] = [:]
-    /// When those were last forgotten that are at rest.
+    /// When idle sources were last forgotten.
     private var sweptAt: MonotonicTime?
 
     package init(capacity: HandshakeCapacity = HandshakeCapacity()) { self.capacity = capacity }
@@ -82,9 +82,9 @@ package struct HandshakeSlots<Connection: Hashable> {
             ? .enters(closing: hold(connection, from: source, at: now)) : .tooOften
     }
 
-    /// Gives a connection that is in time a silent slot.
+    /// Gives a connection that is within its source's rate a silent slot.
     ///
-    /// - Returns: those that have to go for it.
+    /// - Returns: the connections to evict.
     package mutating func hold(
         _ connection: Connection, from source: ConnectionSource, at now: MonotonicTime
     ) -> [Connection] {
@@ -102,7 +102,7 @@ package struct HandshakeSlots<Connection: Hashable> {
 
     /// The connection's first flight has come, and its tag is right.
     ///
-    /// - Returns: the one that has to go.
+    /// - Returns: the connection to evict.
     package mutating func beginHandshake(_ connection: Connection) -> Connection? {
         guard let index = silent.firstIndex(where: { $0.connection == connection }) else { return nil }
         return admit(removeSilent(at: index).connection)
@@ -110,13 +110,13 @@ package struct HandshakeSlots<Connection: Hashable> {
 
     /// A connection whose first flight is known to be right as it comes.
     ///
-    /// - Returns: the one that has to go.
+    /// - Returns: the connection to evict.
     package mutating func admit(_ connection: Connection) -> Connection? {
         handshaking.append(connection)
         return handshaking.count > capacity.handshaking ? handshaking.removeFirst() : nil
     }
 
-    /// - Returns: those that have said nothing for a handshake's time; they have no slot any longer.
+    /// - Returns: the connections that were silent for a handshake's time; they have no slot any longer.
     package mutating func expire(at now: MonotonicTime) -> [Connection] {
         var expired: [Connection] = []
         while let oldest = silent.first, now - oldest.since >= Limits.handshakeTimeout {
@@ -161,13 +161,13 @@ package struct HandshakeSlots<Connection: Hashable> {
         return slot
     }
 
-    /// Of several, the one whose oldest connection is the oldest.
+    /// The source with the most silent connections; in a tie, the one with the oldest.
     private var greediestSource: ConnectionSource? {
         let most = shares.values.max()
         return silent.first { shares[$0.source] == most }?.source
     }
 
-    /// Takes one from what its source may open.
+    /// Takes a token from the source's rate limit.
     package mutating func isInTime(_ source: ConnectionSource, at now: MonotonicTime) -> Bool {
         guard !source.isLoopback else { return true }
         if rates[source] == nil, rates.count >= capacity.sources {
@@ -179,7 +179,7 @@ package struct HandshakeSlots<Connection: Hashable> {
         return rates[source, default: allowance].take(at: now)
     }
 
-    /// Not for each of many unauthenticated peers: all rates are looked at.
+    /// Throttled, since a sweep visits all rates and unauthenticated peers may be many.
     private mutating func sweep(at now: MonotonicTime) {
         if let sweptAt, now - sweptAt < .milliseconds(100) { return }
         sweptAt = now
@@ -187,7 +187,7 @@ package struct HandshakeSlots<Connection: Hashable> {
     }
 }
 
-/// The slots of one listener, as one value, so that tests reach their ends sooner.
+/// The slots of one listener, as one value, so that tests reach the limits sooner.
 package struct HandshakeCapacity: Hashable, Sendable {
     package var silent = Limits.silentConnectionsMaximum
     package var silentOfOneSource = Limits.silentConnectionsOfOneSourceMaximum

@@ -4,7 +4,7 @@
 // Theory of operation
 //
 //   A seed is known by its address only, so the handshake is XX, and the tag of its first flight is made
-//   with the domain's discovery key: who doesn't know it gets no answer, and costs one hash.
+//   with the domain's discovery key: a peer without it gets no answer, and costs one hash.
 //
 //   initiator                                    responder
 //   preamble, e, tag             ─────────▶      pattern XX? domain ours? tag right? version in common?
@@ -36,14 +36,14 @@ package struct NodeSession {
     private let credential: Credential
     private let makeEphemeral: () -> X25519KeyPair
     private var transport: NoiseTransport?
-    /// The other host's, once established.
+    /// The other host's certificate, once established.
     package private(set) var peer: Certificate?
     package private(set) var peerIssuer: Certificate?
-    /// About managers, from the peer's handshake; also where the peer wasn't trusted. Nothing of them is checked.
+    /// Statements about managers from the peer's handshake, even if the peer wasn't trusted. They are unverified.
     package private(set) var offeredStatements: [[UInt8]] = []
     /// The other host's time, from its handshake; also where only the clocks kept it from being trusted.
     package private(set) var peerClock: (host: Certificate, time: WallTime)?
-    /// Less than one unit.
+    /// Buffered input: less than one unit.
     private var input: [UInt8] = []
     private var output: [UInt8] = []
 
@@ -52,7 +52,7 @@ package struct NodeSession {
     private var lastSent: MonotonicTime
     private var lastHeard: MonotonicTime
     private var end: MonotonicTime?
-    /// Of records: a store full of announcements at once, and then a steady few.
+    /// The rate limit of records: a store full of announcements at once, and then a steady few.
     private var allowance = TokenBucket(
         burst: Limits.nodeRecordsBurst, perSecond: Limits.nodeRecordsPerSecond)
 
@@ -209,7 +209,7 @@ package struct NodeSession {
         lastSent = now.monotonic
     }
 
-    /// With its length before it.
+    /// Appends a unit with its length prefix.
     private mutating func appendUnit(_ unit: [UInt8]) {
         output.appendBigEndian(UInt16(truncatingIfNeeded: unit.count))
         output += unit

@@ -10,13 +10,13 @@
 //          56  message 1 of the handshake: 48 bytes (XK, NNpsk0) or 32 (XX)
 //              tag, 16 bytes
 //
-// Who connects because it was asked to (`CallNumber`) says nothing else: the number stands in the topic's place, and
-// the other end begins the handshake.
+// A side that connects because it was asked to (`CallNumber`) says nothing else: the number stands in the topic's
+// place, and the other end begins the handshake.
 //
-// The first 56 bytes are the handshake's prologue: who changes one of them makes the first message that
-// is sealed unreadable. The tag is a keyed BLAKE2b over everything before it. Its key comes from the
-// responder's static key (XK), from the domain's discovery key (XX, none) or from an invitation's code (NNpsk0), so an
-// unauthenticated peer who scans ports, or floods them with first messages, costs one hash and gets no answer.
+// The first 56 bytes are the handshake's prologue: changing one of them makes the first message that is sealed
+// unreadable. The tag is a keyed BLAKE2b over everything before it. Its key comes from the responder's static key (XK),
+// from the domain's discovery key (XX, none) or from a join token (NNpsk0), so an unauthenticated peer who scans ports,
+// or floods them with first messages, costs one hash and gets no answer.
 
 import Identity
 import Primitives
@@ -25,7 +25,7 @@ package struct Preamble: Hashable, Sendable {
     package enum Pattern: UInt8, Hashable, Sendable {
         case xk = 0
         case xx = 1
-        /// A host that joins: it knows nothing but an invitation's code.
+        /// A host that joins: it knows nothing but a join token.
         case invitation = 2
         /// The other end has asked for this connection, and begins the handshake.
         case called = 3

@@ -9,7 +9,7 @@ package struct RecordCiphers: OptionSet, Hashable, Sendable {
 
     package static let aesGCM = RecordCiphers(rawValue: 1)
 
-    /// Those that this processor has instructions for. Without them ChaChaPoly is the quicker one.
+    /// The ciphers that this processor has instructions for. Without them ChaChaPoly is the quicker one.
     package static var ofThisProcessor: RecordCiphers { NoiseCipher.aesGCM.isAvailable ? .aesGCM : [] }
 
     /// The cipher that both sides use once each knows the other's set.

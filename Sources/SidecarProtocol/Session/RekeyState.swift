@@ -10,10 +10,9 @@
 //   receives under the new key                 sends under the new key
 //   from the next record
 //
-// TCP keeps the records in order, so that both sides change keys at the same record, and no flow sees
-// anything of it. The pattern is XK: who begins knows the other's static key from the handshake before.
-// So only the one that begins can show a new key, and one that got a new key begins. The prologue binds
-// it to the session that it renews.
+// TCP keeps the records in order, so that both sides change keys at the same record, and no flow sees anything of it.
+// The pattern is XK: the side that begins knows the other's static key from the handshake before. So only the one that
+// begins can show a new key, and one that got a new key begins. The prologue binds it to the session that it renews.
 //
 // If both begin at once, the one whose current static key is the lower goes on, and the other forgets
 // its own; having still something to show, it begins again afterwards.

@@ -14,7 +14,7 @@ struct SessionClocks {
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
     private(set) var roundTrip: MonotonicTime.Duration?
-    /// The shortest one under these keys and the former ones: the path's time when nothing waits in its queues.
+    /// The shortest round trip under these keys and the former ones: the path's time when nothing waits in its queues.
     private(set) var shortestRoundTrip: MonotonicTime.Duration?
     private var shortestSinceRekey: MonotonicTime.Duration?
 
@@ -29,7 +29,7 @@ struct SessionClocks {
         rekeyed(at: now)
     }
 
-    /// By either side.
+    /// Either side has begun a rekey.
     mutating func rekeyBegan(at now: MonotonicTime) {
         handshakeDeadline = now + Limits.silenceTimeout
         rekeyDue = nil
@@ -83,7 +83,7 @@ extension Session {
     /// When `passTime` wants to be called next.
     package var nextDeadline: MonotonicTime? { isKeyWorn ? clocks.lastHeard : clocks.next }
 
-    /// Whether it is time for new keys, by what the present ones have met, and none are on their way.
+    /// Whether the current keys have reached their usage limit, and no rekey is under way.
     private var isKeyWorn: Bool {
         guard case .idle = rekey, nextSend == nil, nextReceive == nil else { return false }
         let records = rekeyRecordsMaximum

@@ -161,7 +161,7 @@ extension Session {
         lastRemoteStream = id.number
     }
 
-    /// Nil for a stream that has been, and is gone: its last frames may still have been on their way.
+    /// Nil for a stream that has ended: its last frames may still have been on their way.
     private func stream(_ id: StreamID) throws(SessionError) -> SessionStream? {
         if let stream = streams[id.number] { return stream }
         let hasBeen = isLocal(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream

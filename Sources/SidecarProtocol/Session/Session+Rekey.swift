@@ -82,7 +82,7 @@ extension Session {
         let payload: [UInt8]
         do { payload = try state.readMessage(Array(body)) } catch { throw .handshake(error) }
         let proof = try PeerProof(parsing: payload)
-        // By the newest bundle, which may have come since the first message.
+        // Verify by the newest bundle, which may have come since the first message.
         let bundle = self.credential.bundle
         let verified = try proof.verified(
             by: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)

@@ -7,8 +7,8 @@
 //   s se {versions, leaf, chain, ciphers} ──▶    certificate in order
 //   established                                  established
 //
-// After the first flight each message has two bytes of length before it. Nothing else is sent before the
-// initiator's last message, and the responder sends nothing at all to who can't make the tag.
+// After the first flight each message has two bytes of length before it. Nothing else is sent before the initiator's
+// last message, and the responder sends nothing at all to a peer that can't make the tag.
 //
 // The handshake itself is ChaChaPoly's. Records are AESGCM's where both proofs have it: nobody between the two can
 // change a proof, and the records' keys depend on both. The proofs carry ML-KEM, too (`HybridAgreement`).
@@ -20,7 +20,7 @@ import Primitives
 struct HandshakeResult {
     var transport: NoiseTransport
     var peer: VerifiedIdentity
-    /// Number of the trust bundle that stands by the peer.
+    /// Number of the trust bundle that verified the peer.
     var bundle: UInt64
     /// The credential that we presented.
     var own: Credential
@@ -108,7 +108,7 @@ struct ResponderHandshake {
     private var state: HandshakeState
     private let credential: Credential
     private let ciphers: RecordCiphers
-    /// The newest one: that of a credential that has been replaced may not know the peer's root yet.
+    /// The newest bundle: that of a credential that has been replaced may not know the peer's root yet.
     private let bundle: TrustBundle
     private let offered: MLKEM.KeyPair?
 
@@ -162,7 +162,7 @@ func highestCommonVersion(_ one: ClosedRange<UInt8>, _ other: ClosedRange<UInt8>
     one.overlaps(other) ? min(one.upperBound, other.upperBound) : nil
 }
 
-/// With its length before it.
+/// Appends a message with its length prefix.
 private func appendMessage(_ message: [UInt8], to output: inout [UInt8]) {
     output.appendBigEndian(UInt16(truncatingIfNeeded: message.count))
     output += message

@@ -10,7 +10,7 @@ package struct SessionPeer: Sendable {
     package var validUntil: WallTime
     /// Number of the trust bundle that the chain was last verified by.
     package var bundle: UInt64
-    /// Of the session's first handshake; flow ids derive from it.
+    /// The hash of the session's first handshake; flow ids derive from it.
     package var handshakeHash: [UInt8]
     /// Whether this side dialled.
     package var isInitiator: Bool
@@ -27,7 +27,7 @@ package struct SessionPeer: Sendable {
         self.isInitiator = isInitiator
     }
 
-    /// The handshake's, which the certificate names.
+    /// The handshake's key, which the certificate names.
     package var staticKey: X25519PublicKey { certificate.contents.staticKey! }
     package var chain: CertificateChain { CertificateChain(leaf: certificate, issuer: issuer) }
     /// With the clock skew that a peer is allowed.

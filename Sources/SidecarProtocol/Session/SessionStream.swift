@@ -3,7 +3,7 @@ import Primitives
 
 /// A stream of a session, as one end sees it: permit, credit in both directions, and what has ended.
 ///
-/// A class, since the session looks one up a frame and changes several of its fields.
+/// A class, since the session looks one up for each frame and changes several of its fields.
 final class SessionStream {
     let id: StreamID
     let isDatagram: Bool
