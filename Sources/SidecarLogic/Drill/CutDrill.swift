@@ -27,7 +27,7 @@ package struct CutDrill: Sendable {
         case open(Int)
         /// Take the permission away at this side, and call `withdrew` right before.
         case withdraw(Side)
-        /// Give it back.
+        /// Restore the permission.
         case restore(Side)
         case finish
         case fail(String)

@@ -20,15 +20,15 @@ package struct MeshStatus {
         package var instance: InstanceID
         package var link: LinkID
         package var version: String
-        /// By the certificate of its issuer.
+        /// The host's name, by the certificate of its issuer.
         package var host: String?
         package var zone: Zone?
         package var locality: Locality
-        /// To accept and to answer; nil before the first answer.
+        /// The time to accept and to answer; nil before the first answer.
         package var latency: MonotonicTime.Duration?
         package var open: Int
         package var taken: UInt64
-        /// Flows that spoke against it, and how often it was left out.
+        /// Failed flows, and how often the instance was left out.
         package var failed: UInt64
         package var pauses: UInt64
         /// Why it gets no flows for now.
@@ -51,7 +51,7 @@ package struct MeshStatus {
         package var ruleCount: Int
         /// Two policies of one epoch stand against each other: nothing is taken but what settles both.
         package var isFrozen: Bool
-        /// The own certificate knows of a policy that hasn't come: closed until it does.
+        /// Our certificate names a policy that hasn't arrived: no flows until it does.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
         /// The policy asks for beacons, and until when the newest counts; nil before the first.
@@ -84,7 +84,7 @@ extension SidecarCore {
             freshUntil: authorizer.policy?.freshUntil)
     }
 
-    /// Of the policy in force; 0 before the first.
+    /// The epoch of the policy in force; 0 before the first.
     package var policyEpoch: UInt64 { policyHead?.epoch ?? 0 }
 
     /// The signed policy in force, for `mesh explain`.

@@ -1,4 +1,4 @@
-// How a sidecar stands to one other workload: what `mesh ping` shows.
+// A sidecar's view of one other workload, as `mesh ping` shows it.
 
 import Identity
 import Primitives
@@ -23,7 +23,7 @@ package struct PeerView: Sendable {
         /// The peer has stated the policy head that this side holds.
         package let isHeadEqual: Bool
         package let path: LinkPath
-        /// Why it isn't a direct one; nil at the end that was called.
+        /// Why the session isn't direct; nil at the called end.
         package let obstacle: String?
     }
 
@@ -43,12 +43,12 @@ package struct PeerView: Sendable {
     /// Instances that announce themselves, and where.
     package let endpoints: [Endpoint]
     package let session: Session?
-    /// Of a callee: those that may take flows, and those that can't.
+    /// A callee's instances: those that may take flows, and those that can't.
     package let instances: [MeshStatus.CalleeInstance]
     package let unconnected: [Unconnected]
-    /// No further instance is about to speak.
+    /// No further instance is about to send verdicts.
     package let isSettled: Bool
-    /// Nil until the callee has spoken.
+    /// Nil until the callee has sent verdicts.
     package let outbound: [Port]?
     /// The ports of our `serves`, and whether the peer may call each.
     package let inbound: [Port]
@@ -94,7 +94,7 @@ extension SidecarCore {
             obstacle: link.obstacle)
     }
 
-    /// The callee's word, unless this side denies by itself.
+    /// The callee's verdicts, unless this side denies by itself.
     private func outboundPorts(of name: WorkloadName, on link: LinkID) -> [PeerView.Port] {
         (links[link]?.verdicts?.ports ?? []).map { stated in
             let decision = decide(.outbound, name, stated.port, on: link)

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Who subscribes announces itself on its namespace's topic for channels. Who publishes subscribes to the topics of
+//   A subscriber announces itself on its namespace's topic for channels. A publisher subscribes to the topics of
 //   the namespaces that `publishes` names, and has a session with each instance that may have a channel in common with
 //   it: one that is there already, or one that it dials. On the session lies one flow for all channels, under a permit
 //   that both ends decide (Authorizer+Channels) and decide again as they do any other; so it is recorded, counted
@@ -24,7 +24,7 @@ extension SidecarCore {
         var link: LinkID?
         var flow: FlowHandle?
         var failures: UInt64 = 0
-        /// After a flow or a dial that came to nothing, until its time has come.
+        /// Set after a failed flow or dial, until the retry is due.
         var isBackingOff = false
         /// The decision epoch in which either end refused.
         var refusedEpoch: DecisionEpoch?
@@ -34,7 +34,7 @@ extension SidecarCore {
         var listeners: [InstanceID: Listener] = [:]
         /// Where listeners are looked for, with their namespace.
         var topics: [TopicID: String] = [:]
-        /// By which rules.
+        /// The rules by which subscribers are sought.
         var sought: [ChannelRule] = []
         /// There was no room for an announcement.
         var hasLeftOut = false
@@ -53,7 +53,7 @@ extension SidecarCore {
         return certificate.topics.contains(TopicName.channels(configuration.workload.namespace))
     }
 
-    /// The configuration, or the own certificate, is another.
+    /// The configuration or our certificate has changed.
     mutating func adaptChannels() {
         guard let credential else { return }
         var wanted: [TopicID: String] = [:]
@@ -67,7 +67,7 @@ extension SidecarCore {
             let gone = known.keys.filter { wanted[$0] == nil }
             let new = wanted.keys.filter { known[$0] == nil }
             for topic in SidecarCore.ordered(gone) { effects.append(.unsubscribe(topic)) }
-            // With other rules those may be sought that were passed over.
+            // New rules may match subscribers that were skipped before.
             let isOther = channels.sought != configuration.publishes
             for topic in SidecarCore.ordered(isOther ? Array(wanted.keys) : new) {
                 effects.append(.subscribe(topic))
@@ -115,7 +115,7 @@ extension SidecarCore {
                 "more than \(Limits.channelListenersMaximum) subscribers, instance \(id) is left out")
         }
         channels.listeners[id, default: Listener(provider: provider)].provider = provider
-        // Once in a while, or since something has changed there.
+        // Retry once in a while, or because something has changed at the subscriber.
         forgive(listener: id)
         reach(listener: id)
     }
@@ -325,7 +325,7 @@ extension SidecarCore {
     /// Whether messages need to be decided on by the names of their channels.
     package var namesChannels: Bool { authorizer.policy?.namesChannels ?? false }
 
-    /// Of a message on a flow of channels.
+    /// The decision for a message on a flow of channels.
     package func decide(channel: [UInt8], on id: FlowHandle, at now: Now) -> Decision {
         guard let flow = flows[id], let peer = flow.link.flatMap({ links[$0]?.peer }) else {
             return .deny("no session", .sessionLost)
@@ -340,7 +340,7 @@ extension SidecarCore {
         record(.refused, of: id, "it doesn't keep up, and misses messages on channels", .limit, at: now)
     }
 
-    /// For the records: a message isn't let through, or wouldn't be by a policy that is only tried.
+    /// For the records: a message isn't let through, or wouldn't be by a policy in audit mode.
     package func record(of decision: Decision, _ channel: [UInt8], on id: FlowHandle, at now: Now)
         -> FlowRecord?
     {
@@ -364,7 +364,7 @@ extension SidecarCore {
         return record
     }
 
-    /// How far those are known who may hear what the program publishes first.
+    /// The progress of finding the subscribers that may get the program's first messages.
     package var audience: CalleeDiscovery {
         if configuration.publishes.isEmpty { return .complete }
         if channels.listeners.isEmpty { return .unannounced }
@@ -390,6 +390,6 @@ extension Limits {
     /// Instances of other workloads that one publishes to, and that one listens to.
     package static let channelListenersMaximum = 256
     package static let publishersMaximum = 256
-    /// A subscriber that refuses, where nothing is known to have changed.
+    /// The retry delay for a subscriber that refuses, if nothing is known to have changed.
     package static let refusedListenerDelay = MonotonicTime.Duration.seconds(10)
 }

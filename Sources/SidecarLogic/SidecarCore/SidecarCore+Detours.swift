@@ -1,14 +1,14 @@
-// Ways around a path that is cut: hosts that pass calls on, and replicas whose session has fallen silent.
+// Ways around a broken path: hosts that pass calls on, and replicas whose session has fallen silent.
 //
 // Theory of operation
 //
 //   dial ──(nothing from the callee's own places)──▶ relays that it names ──▶ hosts that this one reaches
 //
-//   Of these one may reach the callee's host, and passes the call on; the others know nothing of the callee and close the
+//   One of these hosts may reach the callee's host, and passes the call on; the others know nothing of the callee and close the
 //   connection. So each dial asks some of them, and the next one others.
 //
-//   Replicas speak each second. One that owes a word for longer is dialled beside the session that it has, since a path may
-//   end without a word. The new session takes the place of the old one, whichever way it goes.
+//   Replicas speak each second. A replica that is silent for longer is dialled beside the session that it has, since a path may
+//   end without notice. The new session takes the place of the old one, whichever way it goes.
 
 import Identity
 import Primitives
@@ -22,7 +22,7 @@ extension SidecarCore {
         var isOpen = false
     }
 
-    /// Where an instance is called besides its own places.
+    /// The relays to try besides an instance's own endpoints.
     ///
     /// - Parameter turn: how many dials have failed before.
     func relays(of provider: Provider, turn: UInt64) -> [Endpoint] {
@@ -36,7 +36,7 @@ extension SidecarCore {
 
     // MARK: Replicas
 
-    /// Something leaves for a replica, which answers, or speaks by itself.
+    /// A message leaves for a replica, so an answer or a message of its own is expected.
     mutating func awaitWord(of peer: InstanceID, on id: LinkID) {
         guard let replica = replicas[peer], let since = links[id]?.stateAwaited else {
             links[id]?.stateAwaited = now.monotonic

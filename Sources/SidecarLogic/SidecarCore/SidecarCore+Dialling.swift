@@ -1,4 +1,4 @@
-// From a callee that is wanted to a session with it.
+// Finding and dialling a callee, until there is a session with it.
 
 import Identity
 import Primitives
@@ -28,8 +28,8 @@ extension SidecarCore {
         hearAnnouncements()
     }
 
-    /// Subscribes to all topics, again where it has: the node then tells all that is there. So what was passed over is
-    /// judged again by what is known since.
+    /// Subscribes to all topics, even those already subscribed: the node then resends everything, so skipped
+    /// announcements are judged again by what is known now.
     mutating func hearAnnouncements() {
         guard isNodeConnected else { return }
         for name in callees.keys.sorted() {
@@ -75,7 +75,7 @@ extension SidecarCore {
         effects.append(.dial(id, target))
     }
 
-    /// All at once, so that one that hangs keeps nobody from the others.
+    /// All are dialled at once, so that an instance that hangs doesn't delay the others.
     private func instancesToDial(_ name: WorkloadName) -> [InstanceID] {
         guard let callee = callees[name] else { return [] }
         let reached = Set(

@@ -17,7 +17,7 @@ extension SidecarCore {
         /// Ask the issuer for a new certificate.
         case renewCredential
         case persistAddresses([UInt8])
-        /// Make a `ReadPolicy` of this, beside whatever else there is to do, and hand in `policyRead`.
+        /// Make a `ReadPolicy` of these bytes in the background, and answer with `policyRead`.
         case readPolicy([UInt8], as: PolicyHead)
         /// Keep this signed policy, for `Input.policy` of the next start. A second one of the same epoch
         /// is kept beside the first.
@@ -55,7 +55,7 @@ extension SidecarCore {
         case cut(FlowHandle, CloseReason)
         /// The user-space stack may open flows to this endpoint, until the time given or permanently.
         case allowEgress(Endpoint, until: MonotonicTime?)
-        /// And no longer; flows that are open to it end, but for those that another permission covers.
+        /// Revoke that permission; open flows to the endpoint end, but for those that another permission covers.
         case revokeEgress(Endpoint)
         /// The same for more than one address or port.
         case allowEgressRange(EgressRange, until: MonotonicTime?)
@@ -66,9 +66,9 @@ extension SidecarCore {
         case findPorts
         /// See whether the workload listens on the port. Its program mustn't notice: no connection is made for it.
         case probe(ServicePort)
-        /// Hand in `portsSeen` behind what `findPorts` and `probe` have brought so far.
+        /// Send `portsSeen` after the results that `findPorts` and `probe` have brought so far.
         case sayWhenSeen(LinkID)
-        /// Let go on what `dialHeld` told of: a listener that is there by now takes it, and where there is none it is refused.
+        /// Release what `dialHeld` reported: a listener that exists by now takes it, or else it is refused.
         case releaseDial(HeldDialID)
         /// Another replica of the own workload's state can be spoken to, or no longer; after `Input.stateBegan` only.
         case replicaUp(InstanceID)

@@ -62,14 +62,14 @@ extension SidecarCore {
         timers.set(.egressName(host), at: now.monotonic + pause)
     }
 
-    /// The program may hold on to what it was told, however long ago.
+    /// The program may keep using an address, however long ago it resolved it.
     mutating func lookUpAgain(_ host: String) {
         guard !isStopping else { return }
         guard egress.isListed(host) else { return egressNames.forget(host) }
         if egressNames.begin(host) { effects.append(.lookUp(host)) }
     }
 
-    /// A name may not lead inward by itself. Who wrote the line hears what to add, once.
+    /// A name may not lead inward by itself. The log says what to add, once.
     private mutating func tellOfInward(_ host: String, _ addresses: [IPAddress]) {
         for address in egressNames.refused(host, addresses) {
             for ports in egress.ports(of: host) {
@@ -101,7 +101,7 @@ extension SidecarCore {
         effects.append(range.endpoint.map { .revokeEgress($0) } ?? .revokeEgressRange(range))
     }
 
-    /// New flows out of the mesh: on record only, and never of a workload whose certificate is revoked.
+    /// Whether new flows may leave the mesh: only if they can be recorded, and our certificate isn't revoked.
     package var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
 
     /// Revocation of our own certificate ends egress flows, too. A policy that takes it back, or a certificate that it
@@ -121,7 +121,7 @@ extension SidecarCore {
     mutating func allowLiterals() {
         guard mayLeave else { return }
         for (range, grant) in egress.grants where grant.until == nil { allow(range, until: nil) }
-        // A replaced sidecar doesn't know what its workload has asked the one before.
+        // A replacement sidecar doesn't know which names the workload asked its predecessor for.
         guard incarnation > 1 else { return }
         for host in egress.names { lookUpAgain(host) }
     }
@@ -130,7 +130,7 @@ extension SidecarCore {
         let old = egress
         egress = EgressPolicy(configuration)
         egress.inherit(from: old)
-        // First, so that a flow goes on which another line allows than before.
+        // Allow before revoking, so that a flow survives if another line allows it now.
         allowLiterals()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revoke(range) }
         // Another port of a name that is known, or an address that it may lead to now. Under `public` nobody

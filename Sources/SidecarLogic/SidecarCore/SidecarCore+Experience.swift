@@ -54,7 +54,7 @@ extension SidecarCore {
         flows.change(id) { $0.route.target = nil }
     }
 
-    /// Why the end of a flow speaks against its instance.
+    /// Why the end of a flow counts as a failure of its instance.
     private func failure(of flow: Flow, _ reason: CloseReason) -> String? {
         guard let permit = flow.permit, permit.bytesReceived == 0 else { return nil }
         guard let acceptedAt = flow.route.acceptedAt else {
@@ -84,7 +84,7 @@ extension SidecarCore {
         } == true
     }
 
-    /// Takes the time to accept and to answer over, once there is an answer.
+    /// Records the time to accept and to answer, once there is an answer.
     mutating func measure(_ id: FlowHandle) {
         guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
         else { return }
@@ -105,7 +105,7 @@ extension SidecarCore {
 
     // MARK: Load
 
-    /// As callee: a caller's first word gives it its number.
+    /// As callee: a caller's first message gives it its number.
     mutating func number(_ id: LinkID) {
         guard links[id]?.route.number == nil else { return }
         links[id]?.route.number = callerCount
@@ -116,7 +116,7 @@ extension SidecarCore {
         InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
     }
 
-    /// A flow has come: its caller hears of the others, where there are many more or fewer than it knows.
+    /// On a new flow, tells its caller the load if that differs much from the last report.
     mutating func tellLoad(on id: LinkID) {
         guard let link = links[id], link.sentVerdicts != nil,
             load(toldOn: link).differs(from: link.sentVerdicts?.load)
@@ -124,7 +124,7 @@ extension SidecarCore {
         sendVerdicts(on: id)
     }
 
-    /// As caller.
+    /// As caller: notes the load that an instance reports.
     mutating func heard(_ load: InstanceLoad?, on id: LinkID) {
         guard let load, let link = links[id] else { return }
         links[id]?.route.told = (load, max(0, Int(load.flows) - link.flows.count), now.monotonic)
@@ -132,6 +132,6 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// A connection that its callee resets sooner, without a byte, speaks against the instance.
+    /// A connection that its callee resets sooner, without a byte, counts as a failure of the instance.
     package static let instanceEarlyEnd = MonotonicTime.Duration.seconds(2)
 }

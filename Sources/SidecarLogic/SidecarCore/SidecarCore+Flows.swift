@@ -54,7 +54,7 @@ extension SidecarCore {
         flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         join(id, link)
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
-        // Of a callee's only instance, too, so that another one that begins is preferred to it at once.
+        // Set even for a callee's only instance, so that a new one is preferred to it at once.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
         if flow.entrance != nil, configuration.workload == .gateway { open.client = flow.source }
@@ -133,7 +133,7 @@ extension SidecarCore {
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
-    /// A caller that has lost a session goes on by UDP on the next, from the same port, which its former association has.
+    /// A UDP caller that lost a session continues on the next from the same port, which its former association still holds.
     private mutating func endFormer(_ source: Endpoint, _ port: ServicePort) {
         guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
         let former = flows.first { _, flow in
@@ -172,10 +172,10 @@ extension SidecarCore {
 
     // MARK: Ports that are closed
 
-    /// Whether the program refused it, or hasn't opened it in time.
+    /// Whether the program refused the port, or hasn't opened it in time.
     package func isDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
 
-    /// Somebody wants to know of them.
+    /// Probes the closed ports now, since a caller wants to know about them.
     mutating func probeClosedPorts() {
         for port in downPorts.union(startingPorts.keys).sorted() { probeDue(port) }
     }
@@ -310,7 +310,7 @@ extension SidecarCore {
             }
         }
         for (id, rule) in rules { flows[id]?.rule = rule }
-        // A record, a frame to the peer and the cut itself: where thousands lose, growing costs as much again.
+        // Each cut adds a record, a frame and the cut itself; with thousands, growing the array would double the cost.
         effects.reserveCapacity(effects.count + 3 * losers.count)
         for (id, reason) in losers.sorted(by: { $0.0 < $1.0 }) {
             if flows[id]?.isOffered == true {

@@ -10,7 +10,7 @@ extension SidecarCore {
     package enum Input: Sendable {
         /// The certificate at start, and each renewed one.
         indirect case credential(Credential)
-        /// The issuer gave no new one, or one that is of no use: why, and what to do.
+        /// The issuer gave no new certificate, or one that is of no use: why, and what to do.
         case renewalFailed(String)
         /// The signed policy that was persisted, at start and before or after the first certificate.
         case policy([UInt8])
@@ -38,7 +38,7 @@ extension SidecarCore {
         /// An announcement, with its leaf and issuer certificates, as encoded.
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
-        /// Somebody wants to be called back, of the host whose issuer has this key id and that is at these places.
+        /// A caller wants a call back. Its host has this issuer key id and these endpoints.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(QueryID, NameQuestion)
         /// The operator wants a session with a callee, as if the workload had asked for its name.

@@ -10,9 +10,9 @@
 //   One that refuses, is lost, or leaves it unanswered for `answerTimeout`, loses the flow to another, and
 //   the workload sees nothing of it. No program ever gets the bytes of a flow that another got too.
 //
-//   Among those that would take it at once +Routes chooses, by shares of versions, nearness, latency and load.
+//   Among the instances that would take it at once +Routes chooses, by shares of versions, nearness, latency and load.
 //
-//   What comes first after a callee is wanted, a question or a flow, waits for its instances: until one
+//   The first query or flow after a callee is wanted waits for its instances: until one
 //   takes what `calls` names, or all have spoken, or `instanceGrace` after the first has.
 
 import Identity
@@ -65,7 +65,7 @@ extension SidecarCore {
         links[id]?.verdicts?.ports.contains { $0.verdict == .allow } == false
     }
 
-    /// Whether an instance may still speak that hasn't.
+    /// Whether an instance's verdicts are still outstanding.
     private func isExpecting(_ callee: Callee) -> Bool {
         callee.providers.values.contains { $0.link != nil }
             || callee.sessions.contains { links[$0]?.verdicts == nil || links[$0]?.peer?.hasAgreed != true }
@@ -88,7 +88,7 @@ extension SidecarCore {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
-    /// How far the callees are known whose ports only they can say.
+    /// The progress of finding the callees whose ports only they can state.
     package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
 
     package var acquaintance: CalleeDiscovery {
@@ -97,9 +97,9 @@ extension SidecarCore {
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
     }
 
-    // MARK: Waiting for them
+    // MARK: Waiting for instances
 
-    /// An instance has spoken, or can't: what waits for the callee goes on, if nothing better is to come.
+    /// An instance has sent verdicts, or can't: what waits for the callee goes on, if nothing better is to come.
     mutating func settle(_ name: WorkloadName) {
         guard let callee = callees[name], hasSpoken(name) else { return }
         if !callee.isSettled {
@@ -195,7 +195,7 @@ extension SidecarCore {
         place(id)
     }
 
-    /// Asked, and not answered in time: it goes to an instance that seems better, if there is one.
+    /// A flow wasn't answered in time: it goes to an instance that seems better, if there is one.
     mutating func answerOverdue(_ id: FlowHandle) {
         guard let flow = flows[id], let link = flow.link else { return }
         if welcome(flow.port, on: link) == .open {
@@ -220,7 +220,7 @@ extension SidecarCore {
 }
 
 extension Verdicts.Port {
-    /// The lower one is what callers get.
+    /// Callers get the verdict of the lowest rank.
     fileprivate var rank: Int {
         switch verdict {
         case .allow: isStarting ? 1 : 0

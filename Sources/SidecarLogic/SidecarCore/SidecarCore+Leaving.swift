@@ -1,4 +1,4 @@
-// An instance that is replaced, as it sees that and as its callers do.
+// The replacement of an instance, from its own side and from its callers'.
 //
 // Theory of operation
 //
@@ -42,7 +42,7 @@ extension SidecarCore {
 
     // MARK: As caller
 
-    /// An instance of the callee has spoken, or is gone.
+    /// An instance of the callee has sent verdicts, or is gone.
     mutating func reviewAwaited(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let stated = callee.sessions.flatMap { links[$0]?.verdicts?.ports ?? [] }
@@ -58,12 +58,12 @@ extension SidecarCore {
         }
     }
 
-    /// Whether a flow to an awaited port waits on, given the best welcome that it has.
+    /// Whether a flow to an awaited port keeps waiting, given the best availability among the instances.
     func awaitsSuccessor(_ flow: Flow, _ welcome: Availability?) -> Bool {
         switch welcome {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
-        // An instance whose ports are found names none that its program has yet to open.
+        // An instance whose ports are discovered names none that its program has yet to open.
         case .denied?: !ports(of: flow.workload).contains { $0.port == flow.port }
         }
     }
@@ -76,6 +76,6 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// Within that time it also waits for connections that are younger than this.
+    /// Within `leavingDuration`, a leaving instance also waits for connections that are younger than this.
     static let youngFlowDuration = MonotonicTime.Duration.milliseconds(500)
 }

@@ -47,7 +47,7 @@ extension SidecarCore {
         if let rival, isBetter(path, than: rival) {
             retire(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival), links[rival]?.replicaPermit != nil {
-            // The state's way stays until the new one has its permit.
+            // The state keeps its session until the new one has its permit.
             retire(rival, inFavourOf: id, or: rival)
         } else if let rival, isAbandoned(rival) {
             giveWay(rival, to: id)
@@ -164,7 +164,7 @@ extension SidecarCore {
                 .info,
                 "session with \(name?.description ?? "a peer") closed: \(reason.name) \(detail)\(times)")
         }
-        // Where there is a session, a better way was looked for.
+        // If a session exists, the failed dial only looked for a better path.
         if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
             callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
         }
@@ -257,7 +257,7 @@ extension SidecarCore {
         case .policy(.head(let head)): heard(head, on: id)
         case .policy(let message): policyMessage(message, from: .link(id))
         case .bundle(let number): links[id]?.peerBundle = number
-        // The link's own, with the datagrams.
+        // The link handles these frames itself, as it does datagrams.
         case .port, .socket, .account, .borrows: break
         case .calls(let interest): wanted(interest, nil, by: id)
         case .ask(let interest, let question): wanted(interest, question, by: id)
@@ -346,7 +346,7 @@ extension SidecarCore {
         if verdicts.question != nil { links[id]?.answersQuestions = true }
         heard(verdicts.load, on: id)
         let open = ports(of: name).filter { $0.verdict != .deny }.map(\.port)
-        // Where the shell tells what was tried, that is on record, and nothing that wasn't.
+        // If the shell reports refused dials, only ports that were really tried are recorded.
         for port in verdicts.ports
         where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
             && !seesRefusedDials
@@ -378,7 +378,7 @@ extension SidecarCore {
         let isNew = link.denied.insert(port).inserted
         links[id] = link
         guard isNew else { return }
-        // Of a flow that doesn't come about only the dialled port is known.
+        // For a denied flow only the dialled port is known.
         let own = ownAddress.map { Endpoint($0, direction == .inbound ? port.port : 0) }
         let other = addresses?.address(of: peer).map {
             Endpoint(IPAddress(v4: $0), direction == .outbound ? port.port : 0)

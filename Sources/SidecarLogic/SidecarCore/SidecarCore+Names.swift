@@ -74,7 +74,7 @@ extension SidecarCore {
         return choice[turn(of: query, among: choice.count)]
     }
 
-    /// Questions for IPv4 and for IPv6 take turns themselves, which mustn't be seen here.
+    /// IPv4 and IPv6 queries alternate, which mustn't bias the choice.
     private func turn(of query: QueryID, among count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
@@ -239,7 +239,7 @@ extension SidecarCore {
             }
             return Set(said.map(\.port).filter(callee.interest.covers))
         }
-        // Without the callee's word, only ports that the config names have listeners: they wait for it.
+        // Without the callee's verdicts, only ports that the config names have listeners: they wait for those.
         guard case .ports(let ports) = callee.interest else { return [] }
         return Set(ports.map { ServicePort($0, .tcp) })
     }

@@ -7,7 +7,7 @@
 //   epoch rises, every live permit is decided again, sessions with revoked certificates are closed, and then
 //   the new head goes to every peer and the node, who ask for the policy if they lack it.
 //
-//   One of many rules takes long to read and to index. The shell does that on a thread of its own
+//   A policy with many rules takes long to read and to index. The shell does that on a thread of its own
 //   (`readPolicy`, `policyRead`); until it is done, the one before it is in force, and is what is stated.
 //
 //   While a policy is on its way between two sidecars their heads differ. What both allowed under the
@@ -32,7 +32,7 @@ extension SidecarCore {
     /// The policy heads that are stated to peers.
     var policyHeads: [PolicyHead] { authorizer.heads }
 
-    /// For records and verdicts.
+    /// The head for records and verdicts.
     var policyHead: PolicyHead? { authorizer.heads.first }
 
     // MARK: What comes in
@@ -65,7 +65,7 @@ extension SidecarCore {
         follow(exchange?.judgeEarlyBeacon(at: now) ?? [])
     }
 
-    /// Without the work, where it was done aside. A policy whose key is revoked keeps its head, and refuses nothing.
+    /// Reuses an index built in the background. A policy whose key is revoked keeps its head, and refuses nothing.
     private func compiled(_ policy: SignedPolicy) -> CompiledPolicy {
         guard exchange?.store.policies.standing.contains(where: { $0.head == policy.head }) != false else {
             let ended = policy.document
@@ -115,7 +115,7 @@ extension SidecarCore {
         if exchange?.store.wants(head) == true, isNodeConnected { policyOffered(head, by: .node) }
     }
 
-    /// The time is over in which the policy should have come that a renewed certificate names.
+    /// The policy that a renewed certificate names should have arrived by now.
     mutating func policyFloorDue() {
         guard let credential else { return }
         if exchange?.isReading == true, !isPolicyFloorProlonged {
@@ -140,7 +140,7 @@ extension SidecarCore {
                 domain: credential.bundle.id))
     }
 
-    // MARK: What becomes of it
+    // MARK: Results of the exchange
 
     private mutating func follow(_ events: [PolicyExchange<PolicyPeer>.Event]) {
         for event in events {

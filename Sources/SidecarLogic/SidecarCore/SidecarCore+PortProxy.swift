@@ -1,4 +1,4 @@
-// Clients from outside the mesh: by which rules they come in, and what is written down of them.
+// Clients from outside the mesh: by which rules they come in, and their records.
 
 import Identity
 import Primitives

@@ -73,7 +73,7 @@ extension SidecarCore {
         downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
-        // Those who call wait for the first port for as long as a program may take to begin.
+        // Callers wait for the first port for as long as a program may take to begin.
         if isChanged || !isAwaitingPorts { sendAllVerdicts() }
         lookAgain()
     }
@@ -93,7 +93,7 @@ extension SidecarCore {
         }
     }
 
-    /// Nothing is said to callers yet, who then wait.
+    /// Whether verdicts are withheld, and callers wait, until the program opens a port.
     var isAwaitingPorts: Bool {
         guard configuration.servesWhatListens, authorizer.found.isEmpty, openGatewayPorts.isEmpty else {
             return false
@@ -102,8 +102,8 @@ extension SidecarCore {
         return now.monotonic - since < Limits.startTimeout
     }
 
-    /// Often while somebody waits for a port and while the program is young, else now and then; never while nobody is
-    /// connected.
+    /// Checks the ports often while somebody waits for a port and while the program is young, else now and then; never
+    /// while nobody is connected.
     private mutating func lookAgain() {
         let interests = links.values.compactMap(\.interest)
         let found = Set((authorizer.found + openGatewayPorts).map(\.port))
@@ -133,6 +133,6 @@ extension Limits {
     /// How often the program's listening sockets are looked at: while a caller wants a port that isn't there, and else.
     static let portsLookQuick = MonotonicTime.Duration.milliseconds(50)
     static let portsLook = MonotonicTime.Duration.seconds(1)
-    /// In which most programs open all of their ports.
+    /// The time in which most programs open all of their ports.
     static let portsYouth = MonotonicTime.Duration.seconds(10)
 }

@@ -24,9 +24,9 @@ extension SidecarCore {
             var port: ServicePort
         }
 
-        /// Those that the question under way is for.
+        /// The dials that the question under way is for.
         var asked: [Dial] = []
-        /// Those that came later.
+        /// The dials that came later.
         var next: [Dial] = []
         /// Sessions whose answer is awaited.
         var awaited: Set<LinkID> = []
@@ -71,13 +71,13 @@ extension SidecarCore {
 
     /// A session of release 0.1.0, which never states its bundle, would end at a number.
     ///
-    /// - Parameter question: 0 where any word will do.
+    /// - Parameter question: 0 where any reply will do.
     mutating func ask(_ id: LinkID, _ interest: CallInterest, _ question: UInt64) {
         let isEarly = links[id]?.peerBundle == nil
         effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
     }
 
-    /// The callee has spoken, and the listeners are as it says.
+    /// The callee has sent verdicts, and the listeners match them.
     mutating func answered(_ question: UInt64?, by id: LinkID, _ name: WorkloadName) {
         guard let callee = callees[name], !callee.held.asked.isEmpty else { return }
         releaseHeard(name)
@@ -99,7 +99,7 @@ extension SidecarCore {
         questionDue(name)
     }
 
-    /// Those for whose port there is a listener.
+    /// Releases the held dials whose port has a listener.
     private mutating func releaseHeard(_ name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let heard = callee.listeners.union(callee.routes.versions.values.flatMap(\.listeners))
@@ -110,7 +110,7 @@ extension SidecarCore {
         if callees[name]?.held.asked.isEmpty == true { questionDue(name) }
     }
 
-    /// All have answered, or had their time to.
+    /// All instances have answered, or timed out.
     mutating func questionDue(_ name: WorkloadName) {
         timers.remove(.question(name))
         for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
@@ -134,7 +134,7 @@ extension CallInterest {
 }
 
 extension Limits {
-    /// Connections that wait for one callee's word on its ports.
+    /// Connections that wait for one callee's verdicts on its ports.
     package static let heldDialsMaximum = 1_024
     /// How long they wait for a callee that says nothing: as long as a program may take to open its first port.
     static let questionDuration = startTimeout

@@ -10,8 +10,8 @@
 //   attempts. One through a relay is replaced once a direct one has been had: new flows take it, old ones end where
 //   they are.
 //
-//   As callee, a sidecar connects to nobody but whom it accepts, at addresses that the caller's host names as its own,
-//   and never to its own host or to a link's.
+//   As callee, a sidecar connects to accepted callers only, at addresses that the caller's host names as its own,
+//   and never to its own host or to a link-local address.
 
 import Identity
 import Primitives
@@ -22,9 +22,9 @@ extension SidecarCore {
     /// Where this sidecar is reached.
     struct OwnEndpoints {
         var all: [Endpoint] = []
-        /// Those of them that are relays'.
+        /// The endpoints that belong to relays.
         var relays: Set<Endpoint> = []
-        /// Where a peer that was asked to may connect.
+        /// Where a peer may call back.
         var callable: [Endpoint] = []
         var zone: Zone?
     }
@@ -201,7 +201,7 @@ extension SidecarCore {
         }
     }
 
-    /// Whom it doesn't accept it doesn't connect to.
+    /// A callee calls back only callers that it accepts.
     private func judge(_ caller: VerifiedIdentity) throws(CallRefusal) {
         guard let subject = PolicySubject(caller.certificate) else { throw .untrusted("it is no workload") }
         let name = subject.workload
@@ -223,8 +223,7 @@ extension SidecarCore {
 }
 
 extension IPAddress {
-    /// Whether another host may have it: neither loopback nor link-local, no group, and not what a cloud tells a machine
-    /// of itself by.
+    /// Whether another host may have this address: not loopback, link-local, multicast, or a cloud's metadata service.
     var isOfOthers: Bool {
         if let v4 {
             let number = IPv4Address(number: v4)
@@ -235,7 +234,7 @@ extension IPAddress {
 }
 
 extension Limits {
-    /// A dial that has led to nothing for so long: the callee is asked to connect. Doubled twice each time.
+    /// A dial that has led to nothing for so long: the callee is asked to connect. Quadrupled each time.
     static let callTimeout = MonotonicTime.Duration.milliseconds(250)
     static let callPauseMaximum = MonotonicTime.Duration.seconds(60)
     /// The time that a call back is given before a relay is tried; without one relays have their turn after `callTimeout`.

@@ -46,7 +46,7 @@ extension SidecarCore {
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
     }
 
-    /// A datagram to a group, or to everybody. Its sender hears of no error, and so the log says it, once.
+    /// A multicast or broadcast datagram. Its sender hears of no error, and so the log says it, once.
     private mutating func refused(multicast dial: RefusedDial) {
         // Programs send the same by IPv6, which adds nothing.
         let group = DiscoveryGroup.allCases.first {
@@ -112,7 +112,7 @@ extension SidecarCore {
         if let new = refusals.add(record, isSecondHalf: isSecondHalf) { effects.append(.record(new)) }
     }
 
-    /// At the end: how often each refusal came that came again.
+    /// At shutdown: records the count of each repeated refusal.
     mutating func recordRepetitions() {
         for record in refusals.takeRepetitions() { effects.append(.record(record)) }
     }

@@ -1,4 +1,4 @@
-// The ends of certificates: one's own, which is renewed before, and the peers'.
+// Expiry of certificates: our own, which is renewed beforehand, and the peers'.
 //
 // Theory of operation
 //
@@ -10,7 +10,7 @@
 //   slewed against it, by a second in half an hour. So a timer for an end is set in steps, each most of
 //   what is left, and the last one is so short that it is exact.
 //
-//   A credential brings the domain's newest trust bundle along. Where that is another than before, every
+//   A credential brings the domain's newest trust bundle along. Where that has changed, every
 //   peer is verified again: a root that was taken out of it takes its sessions with it.
 
 import Identity
@@ -38,7 +38,7 @@ extension SidecarCore {
         return now.monotonic + (left > SidecarCore.exactDuration ? left / 16 * 15 : left)
     }
 
-    /// A clock that is slewed gains or loses less than 0.1 ms in it.
+    /// A clock that is slewed gains or loses less than 0.1 ms in this time.
     private static let exactDuration = MonotonicTime.Duration.milliseconds(100)
 
     // MARK: Renewal
@@ -115,7 +115,7 @@ extension SidecarCore {
 
     // MARK: Another trust bundle
 
-    /// Closes the sessions whose peers the newest bundle doesn't stand by.
+    /// Closes the sessions whose peers the newest bundle doesn't trust.
     mutating func verifyPeers() {
         for id in links.keys.sorted() {
             guard let session = links[id]?.session, let problem = problem(of: session) else { continue }
@@ -126,13 +126,13 @@ extension SidecarCore {
         for id in links.keys.sorted() { stateBundle(on: id) }
     }
 
-    /// So that a rotation's rehearsal on the peer's host knows what it reached here.
+    /// Sends our bundle's number, so that a rotation's rehearsal on the peer's host knows how far it got here.
     mutating func stateBundle(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))
     }
 
-    /// Nil where the newest bundle stands by the peer.
+    /// Nil where the newest bundle trusts the peer.
     func problem(of session: SessionPeer) -> TrustError? {
         guard let bundle = credential?.bundle, bundle.sequence != session.bundle else { return nil }
         do {
@@ -143,7 +143,7 @@ extension SidecarCore {
 }
 
 extension Now {
-    /// The wall clock's lead over the one that never steps, in milliseconds.
+    /// The wall clock's lead over the monotonic clock, in milliseconds.
     var clockOffset: Int64 {
         wall.milliseconds &- Int64(truncatingIfNeeded: monotonic.nanoseconds / 1_000_000)
     }

@@ -30,7 +30,7 @@ extension SidecarCore {
         var link: LinkID?
         /// Dials and sessions that have ended since it was last reached, and when the first of them did.
         var failures: UInt64 = 0
-        /// Dials beside its session, since it has spoken last.
+        /// Dials made beside the replica's session since its last message.
         var dialsBeside: UInt64 = 0
         var awaySince: MonotonicTime?
         /// The replica waits to be dialled, since there are too many sessions.
@@ -65,7 +65,7 @@ extension SidecarCore {
             known?.incarnation != provider.announcement.incarnation
             || known?.endpoints != provider.announcement.endpoints
         guard isNew, replicas[id]?.link == nil, replicaLinks(to: id).isEmpty else { return }
-        // The lower one dials, so that two sessions at once are rare; the other waits for it a while.
+        // The lower instance id dials, so that two sessions at once are rare; the other waits for it a while.
         if instance.bytes.lexicographicallyPrecedes(id.bytes) {
             timers.remove(.redialReplica(id))
             connectReplica(id)
@@ -115,13 +115,13 @@ extension SidecarCore {
         dial(replica: id)
     }
 
-    /// For further sessions, or dials.
+    /// Free slots for further sessions, or dials.
     private var replicaPlaces: Int {
         let dialled = replicas.count { $0.value.link != nil && reachedReplicas[$0.key] == nil }
         return max(0, replicaPeersMaximum - reachedReplicas.count - dialled)
     }
 
-    /// Places may have become free.
+    /// Slots may have become free.
     private mutating func connectWaitingReplicas() {
         let waiting = replicas.filter { $0.value.isWaiting }
         guard !waiting.isEmpty else { return }
@@ -191,7 +191,7 @@ extension SidecarCore {
         tellReplicas()
     }
 
-    /// The shell has a state from here on, which hears of all that can be spoken to.
+    /// The shell has a state from here on, which hears of all reachable replicas.
     mutating func stateBegan() {
         hasStateBegun = true
         tellReplicas()

@@ -12,7 +12,7 @@ import Workloads
 extension SidecarCore {
     /// The state by which flows to a callee are routed.
     struct CalleeRoutes {
-        /// By instance and port; of those that are announced or connected.
+        /// Keyed by instance and port, for instances that are announced or connected.
         var experiences: [InstancePort: InstanceStatistics] = [:]
         /// Begins with the first flow that has a choice of versions.
         var spread: FlowSpread?
@@ -37,19 +37,19 @@ extension SidecarCore {
     struct FlowRoute {
         /// Set if the flow was dialled by the name of a version.
         var version: VersionPrefix?
-        /// Which share it falls into; the same wherever it has to go.
+        /// The point that selects the flow's share; it stays the same if the flow moves.
         var point: UInt64?
-        /// The instance that has it, or is asked.
+        /// The instance that has the flow, or is asked.
         var target: InstancePort?
         var acceptedAt: MonotonicTime?
         var isMeasured = false
-        /// The callee's side reset it.
+        /// The callee's side reset the flow.
         var isReset = false
     }
 
     // MARK: The choice
 
-    /// Of the instances that take the flow at once.
+    /// Chooses among the instances that take the flow at once.
     mutating func choose(for id: FlowHandle) -> LinkID? {
         guard let flow = flows[id] else { return nil }
         let all = candidates(for: flow)
@@ -86,7 +86,7 @@ extension SidecarCore {
             } ?? 0)
     }
 
-    /// The flow that tries an instance may have had its answer, and go on.
+    /// A probing flow may have been answered and still be open.
     private func reviewed(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
@@ -102,7 +102,7 @@ extension SidecarCore {
         return spread.next()
     }
 
-    /// Of several instances that have numbered this caller, all callers go by the same one.
+    /// If several instances have numbered this caller, all callers use the same instance's number.
     private mutating func newSpread(of name: WorkloadName) -> FlowSpread {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let told = link.route.told,
@@ -136,7 +136,7 @@ extension SidecarCore {
         return provider.map(\.announcement.zone) ?? link.route.zone
     }
 
-    /// Near ones first, and else everybody in an order of his own: the first to answer gets a short caller's only flow.
+    /// Near instances first, then in an order unique to this caller: the first to answer gets a short-lived caller's only flow.
     func dialPlace(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
         let locality = locality(

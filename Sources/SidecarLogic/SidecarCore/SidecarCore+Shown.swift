@@ -5,8 +5,7 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    /// Those with a session. All ports of an instance count together: the latency is the longest, and one that is left
-    /// out is told of.
+    /// The instances with a session, each over all its ports: the longest latency, and any port that is left out.
     func instances(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
         guard let callee = callees[name] else { return [] }
         return callee.sessions.compactMap { id in
@@ -24,7 +23,7 @@ extension SidecarCore {
         }
     }
 
-    /// Those that announce themselves, and have no session with this sidecar.
+    /// The instances that announce themselves, and have no session with this sidecar.
     func unconnectedInstances(of name: WorkloadName) -> [PeerView.Unconnected] {
         guard let callee = callees[name] else { return [] }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })

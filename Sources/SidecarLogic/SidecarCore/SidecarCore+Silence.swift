@@ -1,8 +1,8 @@
-// Sessions whose path is dead: a host has another address, or there is a cut.
+// Sessions whose path is dead: a host has another address, or there is a partition.
 //
 // Theory of operation
 //
-//   TCP says so after minutes, and a lease after 30 s. So whoever begins a flow on a session waits for a word on it, and
+//   TCP says so after minutes, and a lease after 30 s. So a sidecar that begins a flow on a session waits for a reply, and
 //   asks for one:
 //
 //       a flow begins ──(nothing for `wordDuration`)──▶ CALLS, which every peer answers ──(nothing)──▶ mute: dialled beside it
@@ -20,13 +20,13 @@ extension SidecarCore {
     /// A peer's signs of life.
     struct Liveness {
         var heardAt = MonotonicTime(nanoseconds: 0)
-        /// Since when a word is awaited; nil while none is.
+        /// Since when a reply is awaited; nil while none is.
         var awaitedSince: MonotonicTime?
         /// The peer was asked for a reply.
         var isAsked = false
-        /// Of the session's flows, when it was looked last.
+        /// The byte counts of the session's flows at the last check.
         var moved = Moved()
-        /// How often its answer was waited for once more, behind what it is sent.
+        /// How often the wait for a reply was extended because of data being sent.
         var delays = 0
         /// The peer was asked, and hasn't replied.
         var isMute = false
@@ -56,7 +56,7 @@ extension SidecarCore {
         links.change(id) { [now] in $0.hearing = Liveness(heardAt: now.monotonic) }
     }
 
-    /// A flow begins on it.
+    /// A flow begins on the session, so a reply is expected.
     mutating func awaitWord(of id: LinkID) {
         guard links[id]?.hearing.awaitedSince == nil else { return }
         if isQuiet(id) { return askForWord(of: id) }
@@ -143,7 +143,7 @@ extension SidecarCore {
         endIfGone(old)
     }
 
-    /// Their programs can connect again, by the newer session.
+    /// Cuts the flows that are still opening. Their programs can reconnect over the newer session.
     private mutating func cutUnanswered(on link: Link) {
         for id in link.flows.values.sorted() {
             guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
@@ -168,7 +168,7 @@ extension SidecarCore {
 
     // MARK: Other addresses
 
-    /// An instance announces that it is elsewhere, or more than that.
+    /// An instance announces different or additional addresses.
     mutating func instanceMoved(_ instance: InstanceID, _ name: WorkloadName) {
         // A dial to where it was would only stand in the way.
         if let dial = callees[name]?.providers[instance]?.link {
@@ -185,7 +185,7 @@ extension SidecarCore {
         }
     }
 
-    /// This host is elsewhere.
+    /// This host's addresses have changed.
     mutating func hostMoved() {
         for name in callees.keys.sorted() {
             let instances = callees[name]?.providers.keys.sorted {
@@ -198,7 +198,7 @@ extension SidecarCore {
 }
 
 extension SidecarCore.OwnEndpoints {
-    /// This host's own.
+    /// This host's own addresses.
     var addresses: Set<IPAddress> {
         Set(all.filter { !relays.contains($0) && !$0.address.isLoopback }.map(\.address))
     }
@@ -211,7 +211,7 @@ extension Announcement {
 extension Limits {
     /// A session on which nothing was heard for so long is asked before it gets a flow's bytes.
     static let quietDuration = MonotonicTime.Duration.seconds(1)
-    /// How long a flow's session may say nothing until it is asked to, and how long then.
+    /// How long a flow's session may be silent before it is asked for a reply, and how long the reply may take.
     static let wordDuration = MonotonicTime.Duration.milliseconds(300)
     static let wordTimeout = MonotonicTime.Duration.milliseconds(700)
     /// Bytes that move within that time on a live, saturated path.

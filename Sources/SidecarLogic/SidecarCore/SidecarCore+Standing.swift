@@ -28,7 +28,7 @@ extension SidecarCore {
         for name in callees.keys.sorted() { subscribe(to: name) }
         subscribeToReplicas()
         adaptChannels()
-        // Hosts may have announced theirs under roots that weren't known here.
+        // Hosts may have announced their workloads under roots that weren't known here.
         if isOtherBundle, !isFirst { hearAnnouncements() }
         redecide()
         register()
@@ -99,7 +99,7 @@ extension SidecarCore {
         if endpoints.zone != nil, let bytes = try? announcement.signed(by: credential.signingKey) {
             return bytes
         }
-        // Long names and many addresses may leave no room for it.
+        // Long names and many addresses may leave no room for the zone.
         announcement.mark(zone: nil)
         do { return try announcement.signed(by: credential.signingKey) } catch {
             log(.error, "can't announce: \(error)")

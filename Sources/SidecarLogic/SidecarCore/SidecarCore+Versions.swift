@@ -36,7 +36,7 @@ extension SidecarCore {
         return (shares ?? []) + (callees[name]?.routes.versions.keys.sorted() ?? [])
     }
 
-    /// Of instances that there is no room for: the first of each wanted version that nobody else has.
+    /// Among the instances beyond the session limit: the first of each wanted version that no other instance has.
     func indispensable(_ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID])
         -> [InstanceID]
     {
@@ -53,7 +53,7 @@ extension SidecarCore {
 
     // MARK: Names
 
-    /// Whether anybody has it now.
+    /// Whether any instance runs this version now.
     func isRun(_ version: VersionPrefix, of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.contains { has(version, $0) }

@@ -1,4 +1,4 @@
-// The sidecar's brain: names, sessions, permits and flows, as one state machine.
+// The sidecar's core: names, sessions, permits and flows, as one state machine.
 //
 // Theory of operation
 //
@@ -37,7 +37,7 @@ package struct SidecarCore {
     package let incarnation: UInt64
     var authorizer: Authorizer
     var credential: Credential?
-    /// Why the newest attempt to renew it failed; nil where none did since it came.
+    /// Why the newest attempt to renew the certificate failed; nil where none did since it came.
     package internal(set) var renewalProblem: String?
     /// Set before the first certificate comes.
     package var ranges = LaunchRanges()
@@ -60,11 +60,11 @@ package struct SidecarCore {
     var flows: [FlowHandle: Flow] = [:]
     /// The other instances of the own workload that hold its state; empty without one.
     var replicas: [InstanceID: Replica] = [:]
-    /// Those that the state has been told it can speak to, each with the session that carries it.
+    /// The replicas that the state has been told it can speak to, each with the session that carries it.
     var reachedReplicas: [InstanceID: LinkID] = [:]
     var replicaPeersMaximum = Limits.replicaPeersMaximum
     var knownReplicasMaximum = Limits.knownReplicasMaximum
-    /// The shell has a state that hears of them.
+    /// The shell has a state that hears of replicas.
     var hasStateBegun = false
     var replicaTopic: TopicID?
     var channels = Channels()
@@ -101,7 +101,7 @@ package struct SidecarCore {
     var exchange: PolicyExchange<PolicyPeer>?
     /// The policy that the certificate names was being read when it was due.
     var isPolicyFloorProlonged = false
-    /// The one that `policyRead` brings, while it is handled.
+    /// The policy that `policyRead` brings, while it is handled.
     var readPolicy: ReadPolicy?
     /// A policy that came before the first certificate.
     var earlyPolicy: [UInt8]?
@@ -114,18 +114,18 @@ package struct SidecarCore {
     /// How often callees were asked where they listen.
     var lastQuestion: UInt64 = 0
 
-    /// Since when the program runs, where its ports are to be found.
+    /// When the program started, if its ports are discovered.
     var portsAwaitedSince: MonotonicTime?
     /// Since when each UDP socket is open that may be a mere client's.
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
-    /// Those of `gatewayPorts` at which the program listens.
+    /// The `gatewayPorts` at which the program listens.
     var openGatewayPorts: Set<ServicePort> = []
     /// The rules that the port proxy decides by.
     package internal(set) var portProxyRules = PortProxyRules()
     /// The inputs of those rules: the epoch of decisions, whether records were kept, and the newest beacon.
     private var portProxyBasis: (DecisionEpoch, Bool, MonotonicTime?)?
 
-    /// Of the input that is being handled.
+    /// The time of the input that is being handled.
     var now: Now
     var effects: [Effect] = []
 
@@ -198,8 +198,7 @@ package struct SidecarCore {
         addresses?.address(of: configuration.workload).map { IPAddress(v4: $0) }
     }
 
-    /// Where a delivery goes. Mutating like all that the shell asks at each flow: it would copy the core for a plain
-    /// question.
+    /// Where a delivery goes. Mutating, like all of the shell's per-flow queries: a non-mutating call would copy the core.
     package mutating func place(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
         (ownAddress, authorizer.configuration.programPort(of: port).port)
     }
@@ -214,7 +213,7 @@ package struct SidecarCore {
         self.now = now
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
-        // Where nobody says that the clock stepped, it is seen.
+        // Detect a clock step that the shell hasn't reported.
         if abs(now.clockOffset &- offset) > SidecarCore.stepMilliseconds { clockStepped() }
         handle(input)
         fireTimers()
@@ -329,20 +328,20 @@ extension SidecarCore {
     struct Callee {
         var interest: CallInterest
         var address: UInt32
-        /// Where `calls` names no port, or a query or a connection asked for it; for the rest of the run.
+        /// Set where `calls` names no port, or a query or a connection asked for it; for the rest of the run.
         var isWanted = false
         var topic: TopicID?
         var providers: [InstanceID: Provider] = [:]
-        /// The sessions that flows may take, one an instance; where they are equal the first is taken.
+        /// The sessions that flows may take, one per instance; where they are equal the first is taken.
         var sessions: [LinkID] = []
         /// The callee's instances have said what they allow, or had their time to: nothing waits for more of them.
         var isSettled = false
         var listeners: Set<ServicePort> = []
         var queries: [QueryID] = []
-        /// When the first question of several came that had no answer from the callee.
+        /// When the first of the queries came that the callee hasn't answered.
         var askedAt: MonotonicTime?
         var waiting: [FlowHandle] = []
-        /// Of the last dial, until one succeeds.
+        /// The error of the last dial, until one succeeds.
         var problem: String?
         var routes = CalleeRoutes()
         var held = HeldDials()
@@ -362,7 +361,7 @@ extension SidecarCore {
     struct Provider {
         var announcement: Announcement
         var certificate: Certificate
-        /// By its issuer's certificate.
+        /// The host's name, by its issuer's certificate.
         var host: String?
         var expiry: MonotonicTime
         /// The dial that is under way.
@@ -373,7 +372,7 @@ extension SidecarCore {
     }
 
     struct Link {
-        /// Where does the program listen?
+        /// A caller's question where the program listens.
         struct Question {
             var number: UInt64
             /// The program's ports have been checked since the question came.
@@ -397,7 +396,7 @@ extension SidecarCore {
         var peer: Authorizer.Peer?
         var establishedAt: MonotonicTime
         var path = LinkPath.direct
-        /// Why it is no direct one.
+        /// Why the path isn't direct.
         var obstacle: String?
         /// Gave way to another session with the same instance; see `retire`.
         var isRetired = false
@@ -405,9 +404,9 @@ extension SidecarCore {
         var peerBundle: UInt64?
         /// Our ports that the peer's `calls` name; nil until it states them.
         var interest: CallInterest?
-        /// The peer's, until it is answered.
+        /// The peer's question, until it is answered.
         var question: Question?
-        /// The peer has answered one by its number.
+        /// The peer has answered a question by its number.
         var answersQuestions = false
         var sentVerdicts: Verdicts?
         /// The peer's latest verdicts on our calls; nil before the first.
@@ -416,9 +415,9 @@ extension SidecarCore {
         var ways = Ways()
         var flows: [StreamID: FlowHandle] = [:]
         var route = LinkRoute()
-        /// While it carries the own workload's state between two replicas.
+        /// Set while the session carries our workload's state between two replicas.
         var replicaPermit: FlowPermit?
-        /// Since when the replica at its other end owes a word.
+        /// Since when a message from the replica at the other end is awaited.
         var stateAwaited: MonotonicTime?
         /// Denied ports that are on record, with the epoch of their record.
         var denied: Set<ServicePort> = []
@@ -440,7 +439,7 @@ extension SidecarCore {
         var link: LinkID?
         var stream: StreamID?
         var permit: FlowPermit?
-        /// Only asked for so far: the instance has none of its bytes, and another may take it.
+        /// The flow is only offered so far: the instance has none of its bytes, and another may take it.
         var isOffered = false
         /// Sessions whose instance didn't take it, and the last one's reason.
         var refusals: Set<LinkID> = []

@@ -9,7 +9,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// Whose spans these are.
+/// The workload instance that emits the spans.
 package struct SpanSource: Hashable, Sendable {
     package var workload: WorkloadName
     package var version: String
@@ -85,7 +85,7 @@ extension ProtobufWriter {
         }
     }
 
-    /// A `Duration`.
+    /// Writes an OTLP `Span`.
     fileprivate mutating func write(_ record: FlowRecord, of source: SpanSource) {
         let trace = FlowSpans.traceID(of: record, source: source)
         let isCaller = record.direction == .outbound

@@ -20,7 +20,7 @@ package struct PartialSuccess: Hashable, Sendable {
                 message = String(decoding: content, as: UTF8.self)
             }
         }
-        // An empty one says that all is well.
+        // An empty message means full success.
         guard fields.isWhole, rejected > 0 || !message.isEmpty else { return nil }
         // A negative number means nothing.
         if rejected > UInt64(Int64.max) { rejected = 0 }

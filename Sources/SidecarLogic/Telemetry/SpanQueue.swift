@@ -17,7 +17,7 @@ package struct SpanQueue: Sendable {
     /// Sent, and not answered.
     private var sending: [FlowRecord] = []
     private var failures: UInt64 = 0
-    /// Not before.
+    /// The earliest time of the next attempt.
     private var retryAt: MonotonicTime?
     private var firstAt: MonotonicTime?
 

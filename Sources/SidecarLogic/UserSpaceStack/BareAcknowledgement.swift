@@ -24,8 +24,7 @@ package struct BareAcknowledgement: Equatable, Sendable {
         number = frame.uint32(42)
     }
 
-    /// Whether `later` says the same and more. One of the same number doesn't: it tells of a lost segment, or
-    /// of a window that has opened.
+    /// Whether `later` acknowledges more. A duplicate acknowledgement doesn't: it signals a lost segment, or an opened window.
     package func isOvertaken(by later: BareAcknowledgement) -> Bool {
         addresses == later.addresses && ports == later.ports
             && Int32(bitPattern: later.number &- number) > 0

@@ -2,8 +2,8 @@ import Identity
 import Primitives
 import Workloads
 
-/// Refused attempts, so counted that a program which tries without end fills no log: the first of a kind is
-/// reported at once, those that follow within a second together.
+/// Refused attempts, aggregated so that a program's endless retries don't fill the log: the first of a kind is reported
+/// at once, those that follow within a second together.
 struct EgressRefusals: Sendable {
     private struct Kind: Hashable {
         var refusal: EgressReport.Refusal

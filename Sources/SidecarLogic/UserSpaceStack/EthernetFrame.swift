@@ -34,7 +34,7 @@ package enum EthernetFrame: Equatable, Sendable {
 
 /// ARP for IPv4 over Ethernet.
 package struct ARPPacket: Equatable, Sendable {
-    /// Of the Ethernet header.
+    /// From the Ethernet header.
     package var source: HardwareAddress
     package var isRequest: Bool
     package var senderHardware: HardwareAddress
@@ -59,7 +59,7 @@ package struct ARPPacket: Equatable, Sendable {
 
 /// An IPv4 packet without options that isn't a fragment, and whose lengths lie within its frame.
 package struct IPv4Packet: Equatable, Sendable {
-    /// Of the Ethernet header.
+    /// From the Ethernet header.
     package var hardwareSource: HardwareAddress
     package var hardwareDestination: HardwareAddress
     package var source: IPv4Address

@@ -19,13 +19,13 @@ package struct IPv4Fragment: Equatable, Sendable {
     package var destination: IPv4Address
     package var `protocol`: UInt8
     package var identification: UInt16
-    /// Of the whole packet's payload, in bytes.
+    /// The offset in the whole packet's payload, in bytes.
     package var offset: Int
     package var isLast: Bool
-    /// In the frame.
+    /// The payload's range in the frame.
     package var payload: Range<Int>
 
-    /// Nil for everything that isn't one, or is malformed.
+    /// Nil for everything that isn't a fragment, or is malformed.
     package init?(_ frame: RawSpan) {
         let start = IPv4Packet.start
         guard frame.byteCount >= start + IPv4Packet.headerCount,

@@ -89,7 +89,7 @@ package struct FrameWriter: Sendable {
             toWorkload: true)
     }
 
-    /// A first segment inside a connection (the workload's end first), whose end then says where it stands (RFC 5961 §4.2).
+    /// A SYN inside a connection (the workload's end first), which draws a challenge ACK (RFC 5961 §4.2).
     package func challenge(_ flow: FourTuple) -> [UInt8] {
         tcp(flow.reversed, sequence: 0, acknowledgement: 0, flags: .syn, toWorkload: true)
     }

@@ -5,9 +5,9 @@ import Primitives
 import Workloads
 
 extension StackGate {
-    // MARK: Pieces
+    // MARK: Fragments
 
-    /// A piece of a datagram doesn't say where it goes: the whole is judged.
+    /// A fragment doesn't say where it goes: the whole datagram is judged.
     mutating func receiveFragment(_ frame: RawSpan, at now: MonotonicTime, effects: inout [Effect]) {
         guard let fragment = IPv4Fragment(frame), fragment.hardwareSource == configuration.hardware,
             fragment.source == configuration.own,
@@ -45,7 +45,7 @@ extension StackGate {
             switch effect {
             case .input(let flow): effects.append(.inject(frame, flow))
             case .hearSidecar:
-                // The last piece comes again, and finds the others.
+                // The last fragment comes again, and finds the others.
                 fragments.putBack(datagram, without: last)
                 effects.append(effect)
             default: effects.append(effect)

@@ -80,7 +80,7 @@ extension StackGate {
 
     package mutating func revoke(_ range: EgressRange, at now: MonotonicTime, effects: inout [Effect]) {
         ranges[range] = nil
-        // By now an address may lie elsewhere than when its flow was let out.
+        // An address's scope may have changed since its flow was allowed.
         cut(at: now, effects: &effects) { range.contains(Endpoint($0.destination), at: .link) }
     }
 
@@ -236,7 +236,7 @@ extension StackGate {
         }
     }
 
-    /// Where there are too many, they end sooner. Looked at once a second.
+    /// If there are too many associations, idle ones end sooner. Checked once a second.
     private mutating func makeRoom(at now: MonotonicTime, effects: inout [Effect]) {
         guard now - roomMadeAt >= .seconds(1) else { return }
         roomMadeAt = now
@@ -278,7 +278,7 @@ extension StackGate {
         return passesDatagram(frame, fragment.source, fragment.payload, at: now)
     }
 
-    /// libslirp's socket hears whoever finds its port; the workload hears whom it asked.
+    /// libslirp's socket receives from anybody; the workload receives only from hosts that it has sent to.
     private mutating func passesDatagram(
         _ frame: RawSpan, _ source: IPv4Address, _ payload: Range<Int>, at now: MonotonicTime
     ) -> FrameVerdict {

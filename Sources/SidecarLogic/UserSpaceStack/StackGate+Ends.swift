@@ -46,7 +46,7 @@ struct SequenceNumbers: Sendable {
         return isFinished
     }
 
-    /// The same of libslirp's segments.
+    /// The same for libslirp's segments.
     mutating func stackSent(_ segment: TCPSegment) -> Bool {
         stackNext = segment.sequence &+ segment.sequenceCount
         guard !isFinished else { return false }

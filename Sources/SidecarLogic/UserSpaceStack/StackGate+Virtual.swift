@@ -77,8 +77,8 @@ extension StackGate {
         effects.append(.input(flow))
     }
 
-    /// The sidecar cuts a connection, and closes its socket next, which alone would be an orderly end: both
-    /// ends are reset at once. A connection that libslirp has closed already is nothing any more.
+    /// The sidecar cuts a connection, and closes its socket next, which alone would be an orderly end: both ends are
+    /// reset at once. A connection that libslirp has closed already is ignored.
     ///
     /// - Parameter ends: the virtual address first.
     package mutating func reset(_ ends: FourTuple, effects: inout [Effect]) {
@@ -100,7 +100,7 @@ extension StackGate {
         effects.append(.transmit(writer.challenge(ends)))
     }
 
-    /// The sidecar's answer. One to a question that isn't open any more is nothing.
+    /// Handles the sidecar's answer, unless its question is no longer open.
     package mutating func answer(
         _ id: StackQuestionID, _ answer: StackAnswer, at now: MonotonicTime, effects: inout [Effect]
     ) {

@@ -85,7 +85,7 @@ package struct StackGate: Sendable {
         /// This frame goes to the workload.
         case transmit([UInt8])
         case report(StackReport)
-        /// Take what the sidecar has said meanwhile, and hand the frame in again.
+        /// Process the sidecar's pending commands, and submit the frame again.
         case hearSidecar
     }
 
@@ -105,7 +105,7 @@ package struct StackGate: Sendable {
     var nextQuestion: UInt64 = 1
     /// Let in, and not yet through their handshake with libslirp.
     var openings: [StackFlow: Opening] = [:]
-    /// Those that libslirp has connected to our socket.
+    /// Connections that libslirp has connected to our socket.
     var connections: [StackFlow: Connection] = [:]
     var forwards: Set<IPv4Endpoint> = []
     /// Where connections are let in unasked.

@@ -1,4 +1,4 @@
-// The bytes of StackMessage.swift.
+// The encoding of the messages in StackMessage.swift.
 
 import Identity
 import Primitives

@@ -107,7 +107,7 @@ package struct StackCounters: Hashable, Sendable {
     package var frames: UInt64 = 0
     /// Too short, wrong lengths or checksums, IPv4 options.
     package var malformed: UInt64 = 0
-    /// Of another source address than the workload's.
+    /// Frames whose source address isn't the workload's.
     package var spoofed: UInt64 = 0
     /// Fragments of anything but the workload's own datagrams.
     package var fragments: UInt64 = 0
