@@ -1,8 +1,8 @@
 // Which topics the sidecars of a host listen to, as other hosts are told of it.
 //
 // A Bloom filter: each topic sets four of 1,024 bits, so that any number of them fits the announcement of a host. Its
-// reader never misses a topic that is listened to, and takes some others for one: of a hundred, where the host listens to
-// a hundred. A topic's id is a keyed hash already, and so chooses its bits itself.
+// reader never misses a topic that is listened to, and has about 1 % false positives if the host listens to a hundred.
+// A topic's id is a keyed hash already, and so chooses its bits itself.
 
 import Identity
 import Primitives
@@ -40,7 +40,7 @@ package struct HostTopics: Hashable, Sendable {
 
     private static let wordCount = 16
 
-    /// Two bytes of the id for each.
+    /// Two bytes of the id for each bit.
     private static func positions(of topic: TopicID) -> [Int] {
         (0..<4).map { (Int(topic.bytes[2 * $0]) << 8 | Int(topic.bytes[2 * $0 + 1])) % (wordCount * 64) }
     }
@@ -49,7 +49,7 @@ package struct HostTopics: Hashable, Sendable {
 // MARK: - In the announcement of a host
 
 extension HostTopics {
-    /// Of the announcement's extensions.
+    /// The key in the announcement's extensions.
     package static let key = "topics"
 
     package var bytes: [UInt8] {

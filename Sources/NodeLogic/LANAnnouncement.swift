@@ -2,7 +2,7 @@
 //
 //   16 bytes of salt ‖ ChaChaPoly(k, 0, [1, announcement, leaf, issuer])      k = B(B(discovery key, purpose), salt)
 //
-// To others it is noise. What is in it is believed as what a neighbour says: by its signatures.
+// To others it is noise. Its contents are verified like a neighbour's messages: by its signatures.
 
 import Identity
 import Primitives
@@ -29,7 +29,7 @@ package struct LANAnnouncement: Hashable, Sendable {
         salt + cipher(key, salt).seal(nonce: 0, associatedData: [], plaintext: plain)
     }
 
-    /// Nil for a datagram of anybody else's.
+    /// Nil for a datagram that isn't from this domain.
     package init?(opening datagram: [UInt8], under key: DiscoveryKey) {
         guard datagram.count <= Limits.lanAnnouncementBytesMaximum, datagram.count > LANAnnouncement.saltBytes
         else {

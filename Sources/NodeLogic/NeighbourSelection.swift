@@ -1,4 +1,4 @@
-// With which hosts of a large domain this one connects: a few of them, through which it hears of all.
+// Chooses the few hosts of a large domain that this one connects to, and through which it hears of all.
 //
 // Up to some 20 hosts that are here each connects to each. Beyond, `PeerViews` chooses. Hosts of earlier releases go on
 // connecting to all, and their links stay.
@@ -28,7 +28,7 @@ struct NeighbourSelection: Sendable {
     ) -> Set<String>? {
         for host in hosts where host.isHere || linked[host.name] != nil { present[host.name] = now }
         present = present.filter { now - $0.value < Limits.hostPresenceDuration }
-        // This one isn't among them.
+        // The count excludes this host.
         guard present.count >= Limits.hostsAllConnected else {
             views = nil
             return nil
@@ -51,7 +51,7 @@ struct NeighbourSelection: Sendable {
         return Set(hosts.map(\.name).filter { desired.contains(NeighbourSelection.number(of: $0)) })
     }
 
-    /// Nobody answers at any of its places. Others are chosen first.
+    /// None of the host's endpoints answers. Others are chosen first.
     mutating func failed(_ host: String, at now: MonotonicTime) {
         views?.refuse(NeighbourSelection.number(of: host), for: Limits.hostFailureDuration, at: now)
     }
@@ -74,6 +74,6 @@ struct NeighbourSelection: Sendable {
 extension Limits {
     /// A host that was here counts for so long after that.
     static let hostPresenceDuration = MonotonicTime.Duration.seconds(200)
-    /// And one that can't be connected to isn't chosen again for so long.
+    /// A host that can't be connected to isn't chosen again for so long.
     static let hostFailureDuration = MonotonicTime.Duration.seconds(60)
 }

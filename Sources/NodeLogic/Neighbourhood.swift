@@ -1,4 +1,5 @@
-// Whom this node meets: which addresses it dials, and when; which connections it gives up; when it announces itself to those nearby.
+// This node's connections to other nodes: which addresses it dials, and when; which connections it gives up; when it announces
+// itself to those nearby.
 //
 // Theory of operation
 //
@@ -9,7 +10,7 @@
 //                                         └── wanted by nobody any more ──▶ drop     └── doubles up to a limit, and is
 //                                                                                        short again after a meeting
 //
-//   Of a host that isn't connected all places are dialled, one soon after the other, and by one of two hosts sooner
+//   All endpoints of an unconnected host are dialled, one soon after the other, and by one of two hosts sooner
 //   than by the other. Once it is connected, by whichever side, the rest is dropped. While one is missing, this host
 //   announces itself on its local network: both may have moved.
 //
@@ -54,14 +55,14 @@ package struct Neighbourhood: Sendable {
         var pause = Limits.seedDelayMinimum
         /// Since when it is connected.
         var met: MonotonicTime?
-        /// After a meeting that was over at once: whoever refuses us is asked less and less.
+        /// The pause after a connection that ended at once: a host that refuses us is dialled ever less often.
         var pauseAfterRefusal = Limits.seedDelayMinimum
         var problem: String?
     }
 
     private struct Meeting {
         let host: String?
-        /// Where it was dialled; nil for who has connected to this host.
+        /// The dialled address; nil for an incoming connection.
         let address: String?
         /// This host's own address of the connection.
         let own: IPAddress?
@@ -100,7 +101,7 @@ package struct Neighbourhood: Sendable {
         return links.map { .part($0, because: reason) }
     }
 
-    /// Whether it was replaced not long ago.
+    /// Whether the host was replaced not long ago.
     package func avoids(_ host: String, at now: MonotonicTime) -> Bool { few.avoids(host, at: now) }
 
     // MARK: Sources
@@ -125,7 +126,7 @@ package struct Neighbourhood: Sendable {
     ) -> [Effect] {
         if endpoints != ownEndpoints { lanDiscoveryPause = Limits.lanDiscoveryPause }
         ownEndpoints = endpoints
-        // By an address that is gone nothing is said any more, which would be noticed late.
+        // A connection from an address that this host has lost is dead, which would be noticed late.
         let lost = links.filter { link in
             link.value.own.map { !$0.isNear && !addresses.contains($0) } ?? false
         }
@@ -156,14 +157,14 @@ package struct Neighbourhood: Sendable {
         where seeksHosts && chosen?.contains(host.name) != false && !few.avoids(host.name, at: now) {
             // A host that is connected already stays so by the address that it has.
             let endpoints = host.endpoints.filter { !ownEndpoints.contains($0) && !$0.address.isLoopback }
-            // Of two that look for each other one is ahead, and one connection is enough.
+            // If two hosts look for each other, one dials first, since one connection is enough.
             let turn: UInt64 = ownName < host.name ? 0 : 1
             for (index, address) in (linked[host.name] ?? endpoints.map { "\($0)" }).enumerated() {
                 addresses.append((address, now + Limits.nextPlaceDelay * (UInt64(index) + turn)))
             }
         }
         noteMissing((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
-        // First of all what is newly wanted, so that a connection that both want isn't given up.
+        // Add new addresses first, so that a connection that both sources want isn't dropped.
         let effects = want(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
         reviewSeeds(isLarge: chosen != nil)
         return effects + want(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
@@ -294,9 +295,9 @@ extension IPAddress {
 }
 
 extension Limits {
-    /// Between the first dials to several places of one host.
+    /// The delay between the first dials to several endpoints of one host.
     static let nextPlaceDelay = MonotonicTime.Duration.milliseconds(300)
-    /// Between LAN announcements while a host is missing; doubled each time.
+    /// The interval between LAN announcements while a host is missing; doubled each time.
     static let lanDiscoveryPause = MonotonicTime.Duration.seconds(2)
     static let lanDiscoveryPauseMaximum = MonotonicTime.Duration.seconds(60)
 }

@@ -5,10 +5,10 @@
 //   a neighbour's connection has ended ──5 s──▶ does its port answer? ──no──▶ this host's own announcement says "missed"
 //
 //   A host that two others miss counts as gone, until it says anything new. One that hears that it is missed itself
-//   says so at once, and so nobody can talk it away for long.
+//   says so at once, and so nobody can have it counted as gone for long.
 //
-//   What is missed is a host's last word, by its id: whoever knows a later one passes over it. Up to some 20 hosts all
-//   are connected, and each sees for itself: there the answer tells it that a host is well, and that only the path is cut.
+//   A report names the id of a host's latest announcement: a node that knows a later one ignores it. Up to some 20 hosts all
+//   are connected, and each sees for itself: there the answer tells it that a host is well, and that only the path is broken.
 
 import Identity
 import Overlay
@@ -19,16 +19,16 @@ extension TopicTable {
     struct Absences: Sendable {
         /// Former neighbours, and when each is tried.
         var sought: [String: MonotonicTime] = [:]
-        /// The last output of hosts that this one can't find.
+        /// The ids of the latest announcements of hosts that this one can't find.
         var missed: [String: UpdateID] = [:]
-        /// By such a word, the hosts that miss its speaker.
+        /// For each such id, the hosts that miss its sender.
         var witnesses: [UpdateID: Set<String>] = [:]
         var nextAnswer = MonotonicTime(nanoseconds: 0)
 
         var nextDeadline: MonotonicTime? { sought.values.min() }
     }
 
-    /// Whether more hosts are here than are all connected.
+    /// Whether too many hosts are present to be fully connected.
     var isLarge: Bool { store?.hostAnnouncements.count ?? 0 > Limits.hostsAllConnected }
 
     /// The host's latest announcement: one from before its node restarted may still be held, too.
@@ -37,7 +37,7 @@ extension TopicTable {
             .max { $0.expires < $1.expires }
     }
 
-    /// The last connection with it has ended, whoever ended it.
+    /// The last connection with the host has ended, whoever ended it.
     mutating func seek(_ host: String, at now: MonotonicTime) {
         absences.sought[host] = now + Limits.hostReturnDuration
     }
@@ -52,7 +52,7 @@ extension TopicTable {
         }
     }
 
-    /// None of its ports answers.
+    /// None of the host's ports answers.
     mutating func isSilent(_ host: String, at now: Now, effects: inout [Effect]) {
         guard linkedHosts[host] == nil, absences.sought[host] == nil, let word = word(of: host),
             let own = ownHost?.subject, case .host(let ownName) = own
@@ -69,7 +69,7 @@ extension TopicTable {
     /// A host has said something new.
     mutating func spoke(_ host: String, _ announcement: Announcement, at now: Now, effects: inout [Effect]) {
         absences.missed[host] = nil
-        // Perhaps its last word, which took longer than the end of its connections.
+        // Perhaps the host's final announcement, which arrived after its connections ended.
         if absences.sought[host] != nil { seek(host, at: now.monotonic) }
         guard announcement.identity != ownHost else { return }
         let ids = KnownHost.missed(by: announcement)
@@ -98,7 +98,7 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// Of the announcement's extensions: ids of other hosts' last output.
+    /// The announcement's extension with the ids of missed hosts' latest announcements.
     package static let missedKey = "missed"
 
     static func missed(by host: Announcement) -> Set<UpdateID> {
@@ -113,6 +113,6 @@ extension Limits {
     /// Hosts that one host can miss at once, and how many have to miss one.
     static let missedHostsMaximum = 8
     static let hostWitnesses = 2
-    /// Between answers of a host that others miss.
+    /// The interval between answers of a host that others miss.
     static let hostAnswerTimeout = MonotonicTime.Duration.seconds(30)
 }

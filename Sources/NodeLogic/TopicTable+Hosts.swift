@@ -26,7 +26,7 @@ extension TopicTable {
         tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
-    /// Believed by its signatures, as what a neighbour says is. Unauthenticated peers' noise isn't logged.
+    /// Verified by its signatures, like a neighbour's messages. Unauthenticated peers' noise isn't logged.
     mutating func discovered(_ lanAnnouncement: LANAnnouncement, at now: Now, effects: inout [Effect]) {
         guard (try? store?.admit(leaf: lanAnnouncement.leaf, issuer: lanAnnouncement.issuer, at: now)) != nil,
             case .stored(let announcement)? = store?.accept(lanAnnouncement.announcement, at: now)
@@ -83,7 +83,7 @@ extension TopicTable {
             seek(name, at: now.monotonic)
         }
         saw(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
-        // When it was seen last is of use from now on.
+        // The time at which the host was last seen matters from now on.
         if !isLinked { keepHosts(effects: &effects) }
     }
 
@@ -105,7 +105,7 @@ extension TopicTable {
         for host in saved.hosts.values { _ = knownHosts?.saw(host) }
     }
 
-    /// For `mesh hosts`, and for whoever looks for those that aren't connected.
+    /// The known hosts, for `mesh hosts` and for dialling those that aren't connected.
     package func hosts(at now: Now) -> [KnownHost] {
         var announced: Set<String> = []
         for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
@@ -168,13 +168,13 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// Of the announcement's extensions.
+    /// A key in the announcement's extensions.
     package static let versionKey = "version"
     package static let operatingKey = "operates"
     package static let sealsKey = "seals"
 }
 
 extension Endpoint {
-    /// In the announcement of a host where nobody can connect.
+    /// The placeholder in the announcement of a host that nobody can connect to.
     package static let nowhere = Endpoint(IPAddress(v4: 0), JoinToken.Address.usualPort)
 }

@@ -6,12 +6,12 @@
 //   a workload's announcement ──▶ neighbours that listen to its topic; all neighbours, where a host does that is none
 //
 //   So hosts in the middle pass on what those behind them want, as everybody knows what everybody wants, and a ring of
-//   hosts keeps nobody's spec alive. Hosts, ends and policies go to all.
+//   hosts keeps nobody's subscription alive. Hosts, tombstones and policies go to all.
 //
 //   A neighbour that never says what it listens to, as one of release 0.1.0, listens to everything, and so does this host
 //   for its sake.
 //
-//   What a host wants besides is said at once, and answered with all that stands on these topics. What it no longer wants
+//   A host's new topics are announced at once, and answered with all that stands on these topics. What it no longer wants
 //   is said minutes later: whoever comes again soon finds its callees here.
 
 import Identity
@@ -20,9 +20,9 @@ import SidecarProtocol
 
 /// The topics that the hosts of the domain listen to, and what they were told of it.
 struct Listening: Sendable {
-    /// A host's last word, and for what it was sent all that there is.
+    /// The source of a host's latest announcement, and the topics on which it was sent everything.
     struct Heard: Sendable {
-        /// Nil before its first word.
+        /// Nil before the host's first announcement.
         var instance: InstanceID?
         var topics: HostTopics
     }
@@ -30,7 +30,7 @@ struct Listening: Sendable {
     var heard: [String: Heard] = [:]
     /// The topics that others believe that this host listens to; nil while it hasn't announced itself.
     var said: HostTopics?
-    /// When it is looked at whether that is too much.
+    /// When to check whether those topics can be narrowed.
     var narrows: MonotonicTime?
     /// When neighbours that have come, and not said what they listen to, count as those who never will.
     var silenceEnds: MonotonicTime?
@@ -41,7 +41,7 @@ struct Listening: Sendable {
 /// A snapshot of which hosts listen to which topics.
 struct TopicListeners {
     var neighbours: [String: HostTopics] = [:]
-    /// Of all hosts that aren't neighbours.
+    /// The topics of all hosts that aren't neighbours.
     var others = HostTopics()
 
     /// - Parameter host: nil where it isn't known.
@@ -85,7 +85,7 @@ extension TopicTable {
         listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceTimeout
     }
 
-    /// A host has said what it listens to: what stands on topics that are new to it goes its way.
+    /// A host has stated its topics: it is sent the announcements on those that are new to it.
     mutating func listens(_ name: String, _ host: Announcement, at now: Now, effects: inout [Effect]) {
         let topics = HostTopics(of: host)
         spreadAgain(topics, at: now, effects: &effects)
@@ -95,7 +95,7 @@ extension TopicTable {
         listening.heard[name] = Listening.Heard(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
-        // Others have had it with the rest of what is held by all.
+        // The other neighbours got these with everything that all hosts hold.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
             !updates.isSparing || isToldAll($0)
         }.sorted { $0.number < $1.number }
@@ -118,7 +118,7 @@ extension TopicTable {
         return speaksForOthers ? .everything : HostTopics(subscribers.keys)
     }
 
-    /// Subscribers, or neighbours, have changed: more is said at once, and less in a while.
+    /// Subscribers, or neighbours, have changed: new topics are announced at once, and dropped ones later.
     mutating func reviewTopics(at now: MonotonicTime, effects: inout [Effect]) {
         guard let said = listening.said else { return }
         let wanted = wanted(at: now)
@@ -128,7 +128,7 @@ extension TopicTable {
 
     mutating func listeningDeadline(at now: MonotonicTime, effects: inout [Effect]) {
         if let end = listening.silenceEnds, end <= now {
-            // For those that have come since.
+            // The deadline for neighbours that have connected since.
             let next = neighbours.values.map { $0.came + Limits.hostSilenceTimeout }.filter { now < $0 }.min()
             listening.silenceEnds = next
             reviewTopics(at: now, effects: &effects)
@@ -142,7 +142,7 @@ extension TopicTable {
 }
 
 extension Limits {
-    /// For what a neighbour has to say what it listens to, before this host listens to everything for it.
+    /// The time that a neighbour has to say what it listens to, before this host listens to everything for it.
     static let hostSilenceTimeout = MonotonicTime.Duration.seconds(1)
     /// How long this host keeps receiving a topic that nobody here listens to any more.
     static let hostTopicsKept = MonotonicTime.Duration.seconds(600)

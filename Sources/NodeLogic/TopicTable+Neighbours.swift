@@ -9,7 +9,7 @@
 //   carries each announcement once along each connection.
 //
 //   The time to live runs from where an announcement began, and not again at each host: beside its own bytes,
-//   as they were signed, goes the age that it has reached. A node that says too little of it gains what it
+//   as they were signed, goes the age that it has reached. A node that understates the age gains what it
 //   could have by holding the bytes back: until its certificate ends, at most.
 
 import Identity
@@ -25,7 +25,7 @@ extension TopicTable {
         sendOpeningMessages(neighbour, effects: &effects)
         noteSilence(of: host, listeners(at: now.monotonic), at: now.monotonic)
         if isToldAll { return tellEverything(to: neighbour, at: now, effects: &effects) }
-        // By this it knows what this one listens to.
+        // This host's announcement tells the neighbour what it listens to.
         for entry in store?.hostAnnouncements ?? [] where entry.announcement.identity == ownHost {
             tell(neighbour, entry, at: now, effects: &effects)
         }
@@ -34,7 +34,7 @@ extension TopicTable {
     mutating func tellEverything(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
         let host = neighbours[neighbour]?.host
         let listeners = listeners(at: now.monotonic)
-        // First of all, by them it knows what this one listens to.
+        // Hosts go first: their announcements tell the neighbour what this one listens to.
         for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
             tell(neighbour, entry, at: now, effects: &effects)
         }
@@ -192,7 +192,7 @@ extension TopicTable {
         effects.append(.tell(neighbour, .tombstone(burial.bytes)))
     }
 
-    /// The chain, once; again where the list of those that it has was full.
+    /// Sends a chain once; again if the list of the neighbour's known chains was full.
     private mutating func tell(
         _ neighbour: Neighbour, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
     ) {

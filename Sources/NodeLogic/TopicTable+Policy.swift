@@ -20,10 +20,10 @@ extension TopicTable {
     /// A concurrent policy, if there is one.
     package var rivalPolicy: SignedPolicy? { policy?.store.rival }
 
-    /// All that are held, the newest first.
+    /// All held policies, the newest first.
     package var signedPolicies: [SignedPolicy] { policy?.store.policies ?? [] }
 
-    /// Those that come back should the key of their successor be revoked.
+    /// Replaced policies, which return if their successor's key is revoked.
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
     package mutating func recall(replacedPolicy bytes: [UInt8]) {
@@ -79,7 +79,7 @@ extension TopicTable {
         follow(policy?.deadline(at: now) ?? [], effects: &effects)
     }
 
-    /// Tells one who has come what there is.
+    /// Sends a new client the policy's heads and beacons.
     mutating func sendOpeningMessages(_ client: Client, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
         for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
@@ -89,7 +89,7 @@ extension TopicTable {
         for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
-    // MARK: What becomes of it
+    // MARK: Results of the exchange
 
     private mutating func follow(
         _ events: [PolicyExchange<PolicyPeer>.Event], effects: inout [Effect]

@@ -77,9 +77,9 @@ extension TopicTable {
         }
     }
 
-    /// From whom an instance was heard of.
+    /// Notes the neighbour from which an instance's announcement came.
     mutating func heard(of announcement: Announcement, from neighbour: Neighbour) {
-        // Those that have ended are forgotten all at once.
+        // Instances that have ended are forgotten all at once.
         if ways.count >= capacity.instances { ways = ways.filter { store?.memories[$0.key] != nil } }
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
     }
@@ -103,6 +103,6 @@ extension TopicTable {
         var message: NodeMessage { .reach(.detours(endpoints, isOpen: isOpen)) }
     }
 
-    /// Of this host's sidecars.
+    /// The connections of this host's sidecars.
     var owners: [Client] { Set(registrations.values.map(\.owner)).sorted { $0.number < $1.number } }
 }

@@ -68,7 +68,7 @@ extension TopicTable {
         }
     }
 
-    /// The store keeps chains for what is announced under them. Who announces nothing leaves none.
+    /// The store keeps chains for what is announced under them. An instance that announces nothing leaves none.
     private mutating func chain(
         of request: NodeRegistration, known: AnnouncementStore.Chain?, at now: Now
     ) throws(RegistrationRefusal) -> AnnouncementStore.Chain {
@@ -182,7 +182,7 @@ extension TopicTable {
         for topic in state.topics { removeSubscriber(client, from: topic) }
     }
 
-    /// Buries, remembers on the disk, tells. False where the tombstone isn't the instance's.
+    /// Stores, persists and sends a tombstone. False where the tombstone isn't the instance's.
     @discardableResult
     private mutating func publish(
         _ tombstone: [UInt8], chain: AnnouncementStore.Chain, at now: Now, effects: inout [Effect]

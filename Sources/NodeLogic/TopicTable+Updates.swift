@@ -1,4 +1,4 @@
-// How updates go on to neighbours: to those that know their ids by `Gossip`, to others as they come.
+// How updates reach neighbours: by `Gossip` if they support update ids, and else in full as they come.
 //
 // Theory of operation
 //
@@ -30,7 +30,7 @@ extension TopicTable {
         return false
     }
 
-    /// The first word of a neighbour tells whether it knows ids.
+    /// A neighbour's first message shows whether it supports update ids.
     mutating func heardFirst(
         _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
@@ -57,10 +57,10 @@ extension TopicTable {
 
     // MARK: Updates
 
-    /// To neighbours that know ids.
+    /// Spreads an update to the neighbours that support ids.
     ///
     /// - Parameters:
-    ///   - isRenewal: it says nothing else than what it takes the place of.
+    ///   - isRenewal: the update only repeats the one that it replaces.
     ///   - isWanted: whether a neighbour is to have it.
     mutating func spread(
         _ id: UpdateID, _ subject: UpdateIndex.Subject, from sender: Neighbour?, at now: Now,
@@ -128,13 +128,13 @@ extension TopicTable {
         }
     }
 
-    /// A neighbour that knows ids still believes in what has ended.
+    /// Sends the tombstone to a neighbour that supports ids and still announces an ended instance.
     mutating func tellEnd(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
         guard updates.knowsIDs(neighbour), let burial = store?.burial(of: instance) else { return }
         tell(neighbour, burial, effects: &effects)
     }
 
-    // MARK: What neighbours say of it
+    // MARK: Neighbours' gossip
 
     mutating func heard(
         _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
@@ -189,7 +189,7 @@ extension TopicTable {
         guard !wasTold else { return }
         guard isTaken else { return tellEverything(to: neighbour, at: now, effects: &effects) }
         let inventory = inventory(at: now)
-        // Of these parts it has nothing: there is no need to ask for them by name.
+        // The neighbour has nothing of these parts, so it needn't request them by id.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
         for entry in heldByAll(at: now) where empty.contains(Inventory.part(of: entry.id)) {
             tell(neighbour, entry, at: now, effects: &effects)
@@ -208,7 +208,7 @@ extension TopicTable {
         effects.append(.tell(neighbour, .overlay(answer)))
     }
 
-    /// All that is held is looked at for it.
+    /// Rate-limited, since a comparison scans everything that is held.
     private mutating func mayCompare(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) -> Bool {
         if neighbours[neighbour]?.compared.take(at: now.monotonic) == true { return true }
         act(at: now, effects: &effects) {
@@ -264,7 +264,7 @@ extension TopicTable {
         }
     }
 
-    /// - Returns: false where that isn't there any more; what has followed it is sent in its place.
+    /// - Returns: false where the update is gone; its successor is sent in its place.
     private mutating func push(
         _ id: UpdateID, to neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) -> Bool {

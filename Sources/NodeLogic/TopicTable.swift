@@ -45,7 +45,7 @@ package struct TopicTable: Sendable {
         case trust(TrustBundle, DiscoveryKey)
         /// The records that an earlier node has left; after `trust`.
         case saved([SavedMemory])
-        /// And the signed policy, each of two that stand against each other; after `trust`.
+        /// The saved signed policy, once for each of two that conflict; after `trust`.
         case savedPolicy([UInt8])
         /// A node of another host is connected, has proven to be that host's, says something, is gone.
         case neighbourCame(Neighbour, host: String? = nil)
@@ -65,12 +65,12 @@ package struct TopicTable: Sendable {
         case savedHosts([UInt8])
         /// Where others reach this host's sidecars through this node; empty where they can't.
         case reachable([Endpoint])
-        /// And through which relays, where they can't connect to this host; through which others this host's sidecars may
-        /// call those that it can't connect to; and whether others connect to this one.
+        /// The relays for callers that can't connect to this host; the hosts through which its sidecars may call those
+        /// that it can't connect to; and whether others connect to this host.
         case relays([Endpoint], detours: [Endpoint] = [], isOpen: Bool = false)
         /// This host's zone by the config file.
         case zone(Zone?)
-        /// The one by its labels, as an earlier node kept it.
+        /// The zone by the host's labels, as an earlier node kept it.
         case savedZone(Zone?)
         case deadline
     }
@@ -94,7 +94,7 @@ package struct TopicTable: Sendable {
         case seek(String, [Endpoint])
         /// Announce this host again, as one that misses others.
         case miss([UInt8])
-        /// Keep the hosts that are known; they are others, or elsewhere.
+        /// Persist the known hosts, whose set or addresses have changed.
         case persistHosts([UInt8])
         /// Keep this host's zone by its labels, for the next node.
         case persistZone(Zone?)
@@ -118,7 +118,7 @@ package struct TopicTable: Sendable {
         case passOn(CallNumber, to: InstanceID, from: Neighbour)
         /// Read the config file, and then answer this client.
         case reload(Client)
-        /// Let a host in by this, and then answer this client.
+        /// Let a host in by this secret, and then answer this client.
         case invite(Client, InvitationSecret, for: MonotonicTime.Duration)
         case stop
         case log(LogLevel, String)
@@ -137,14 +137,14 @@ package struct TopicTable: Sendable {
         var owner: Client
         var incarnation: UInt64
         var chain: AnnouncementStore.Chain
-        /// Nil once it was published at the instance's own spec.
+        /// Nil once it was published at the instance's own request.
         var tombstone: [UInt8]?
         var topics: Set<TopicID>
         var directory: String
     }
 
     struct NeighbourState: Sendable {
-        /// By its certificate.
+        /// The host's name, by its certificate.
         let host: String?
         let came: MonotonicTime
         /// Hashes of the leaves that it was sent, or has sent.
@@ -178,7 +178,7 @@ package struct TopicTable: Sendable {
     var ownHost: SPIFFEIdentity?
     /// Connections with each host's node.
     var linkedHosts: [String: Int] = [:]
-    /// Whose connection has ended, until they say something new.
+    /// Hosts whose connection has ended, until they say something new.
     var lostHosts: Set<String> = []
     var absences = Absences()
     var reachableEndpoints: [Endpoint] = []
@@ -283,7 +283,7 @@ package struct TopicTable: Sendable {
         }
     }
 
-    /// The node's own user, or root; who isn't is told so.
+    /// Whether the client is the node's own user or root; any other is sent a refusal.
     private func isOperator(_ client: Client, _ what: String, effects: inout [Effect]) -> Bool {
         guard let user = clients[client]?.userID, user == ownUserID || user == 0 else {
             effects.append(.send(client, .refused("only user \(ownUserID) or root may \(what)")))

@@ -10,11 +10,11 @@ struct UpdateIndex: Sendable {
         case end(InstanceID)
     }
 
-    /// Sparing while the domain is large.
+    /// Sends only ids on some links while the domain is large.
     var gossip = Gossip(isSparing: false, hurries: true)
     /// The topics that any host of the domain listens to, as far as this one knows: all hosts of a large domain hold that.
     var listened = HostTopics()
-    /// Also what something newer has taken the place of, so that it is known when it comes again.
+    /// Includes superseded updates, so that they are recognized when they come again.
     private var subjects: [UpdateID: Subject] = [:]
     /// Neighbours that haven't said anything yet, and when they count as those who know no ids.
     var silent: [TopicTable.Neighbour: MonotonicTime] = [:]
@@ -47,9 +47,9 @@ struct UpdateIndex: Sendable {
 extension Limits {
     /// Ids that a node knows the subjects of: twice what it can hold.
     static let updateSubjectsMaximum = 2 * (nodeAnnouncementsMaximum + nodeInstancesMaximum)
-    /// A domain of more hosts than are all connected spares its links, and one of so many less no longer.
+    /// Hysteresis: gossip by ids begins above `hostsAllConnected` hosts, and ends this many below it.
     static let hostsSparedLess = 4
-    /// Things that a neighbour may ask for at once, all that there can be; and each second after those.
+    /// Updates that a neighbour may request at once (as many as can exist), and each second after those.
     static let updatesAskedBurst = nodeAnnouncementsMaximum + nodeInstancesMaximum
     static let updatesAskedPerSecond: UInt64 = 64
     /// Comparisons of all that is held that a neighbour may want at once, and each second after those.
