@@ -63,7 +63,7 @@ package struct ChannelRule: Hashable, Sendable {
         return nil
     }
 
-    /// What all of its channels begin with: their names up to the first `.`, `:` or `/`, or a whole name without
+    /// The prefix that all of the rule's channels share: their names up to the first `.`, `:` or `/`, or a whole name without
     /// any; nil where a pattern leaves that open. Two rules whose parts differ have no channel in common.
     package var firstPart: [UInt8]? {
         let bytes = Array(channels.utf8)

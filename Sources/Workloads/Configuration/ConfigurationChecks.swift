@@ -1,4 +1,4 @@
-// What the values of a configuration must be to each other.
+// Checks that the values of a configuration agree with each other.
 
 import Identity
 import Primitives
@@ -41,7 +41,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    /// What can be used, and hardly says what its writer thinks.
+    /// Values that are valid, but probably don't mean what their author intended.
     package func doubts() -> [Contradiction] {
         var found: [Contradiction] = []
         for (index, accept) in accepts.enumerated() {
@@ -107,7 +107,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    /// What is wrong with several programs.
+    /// The contradictions in a configuration with several programs.
     private func programsWithout() -> [Contradiction] {
         var found = repeated("programs", programs.map(\.name))
         func add(_ key: String, _ what: String, _ fix: String) {
@@ -184,7 +184,7 @@ extension WorkloadConfiguration {
         return [Contradiction(key: "update", index: 0, error: error)]
     }
 
-    /// What only an image's files have.
+    /// The settings that need an image, in a configuration that names none.
     private func withoutImage() -> [Contradiction] {
         guard image.name.isEmpty else { return [] }
         var found: [Contradiction] = []

@@ -6,9 +6,9 @@ import Primitives
 
 /// A value that the configuration can't hold.
 package struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// What is wrong, with the value.
+    /// The problem, with the value.
     package let what: String
-    /// What to write instead.
+    /// Advice on what to write instead.
     package let fix: String
 
     package init(_ what: String, fix: String) {
@@ -57,7 +57,7 @@ extension WorkloadConfiguration.User {
             fix: "write auto, keep, root or a user's name (not its number)")
     }
 
-    /// What is wrong with it for a program of the host's; nil where nothing is.
+    /// Why this user is invalid for a program of the host; nil if it is valid.
     var hostRefusal: ConfigurationError? {
         guard case .named(let name) = self, let first = name.utf8.first else { return nil }
         let isNumber = (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first)
@@ -81,7 +81,7 @@ package enum ConfigurationGrammar {
         return UInt16(text).flatMap { $0 > 0 ? $0 : nil }
     }
 
-    /// What to write for forms of other tools: `8080/tcp`, `8000-8010`, `8080:80`.
+    /// The suggested fix for the port syntax of other tools: `8080/tcp`, `8000-8010`, `8080:80`.
     private static func portFix(_ text: String) -> String {
         func ports(_ separator: Character) -> [UInt16]? {
             let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(plainPort)
@@ -106,7 +106,7 @@ package enum ConfigurationGrammar {
         return flowProtocol
     }
 
-    /// One of an enumeration's words, in any letter case.
+    /// Parses one of an enumeration's words, in any letter case.
     ///
     /// - Parameters:
     ///   - key: what the word is the value of.

@@ -1,4 +1,4 @@
-// One key of a workload's configuration, with all that the programs know of it.
+// A key of a workload's configuration, with all that the programs know of it.
 //
 // Theory of operation
 //
@@ -12,7 +12,7 @@
 import Primitives
 
 package struct ConfigurationKey: Sendable {
-    /// What a value in the config file may look like.
+    /// The syntax of a value in the config file.
     package enum Form: Sendable {
         /// `mesh: 1`, which every file begins with.
         case schema
@@ -20,7 +20,7 @@ package struct ConfigurationKey: Sendable {
         case namespace
         /// The words of the command.
         case command
-        /// One text.
+        /// A single text.
         case text
         /// A list of texts.
         case texts
@@ -42,7 +42,7 @@ package struct ConfigurationKey: Sendable {
         case programs
     }
 
-    /// What becomes of a new value while the workload runs.
+    /// How a changed value is handled while the workload runs.
     package enum Change: Sendable {
         /// `mesh reload` puts it in force.
         case live
@@ -50,14 +50,14 @@ package struct ConfigurationKey: Sendable {
         case fixed
         /// The next start takes it, and a reload passes over it.
         case atNextStart
-        /// Whoever keeps the workload running takes it over at `mesh apply`; to its launch it says nothing.
+        /// The runner applies the value at `mesh apply`; the launch ignores it.
         case ofKeeping
     }
 
     /// The twin of a key on the command line of mesh-launch.
     package struct Flag: Sendable {
         package let name: String
-        /// What follows it, as the help writes that.
+        /// The flag's argument, as the help shows it.
         package let value: String
         package let help: String
         /// The words that it knows, where those are all that it takes.
@@ -99,7 +99,7 @@ package struct ConfigurationKey: Sendable {
         }
     }
 
-    /// What joins the parts of an entry of its list: `=` in `TZ=UTC`, `:` in `db:5432`.
+    /// The separator inside a list entry: `=` in `TZ=UTC`, `:` in `db:5432`.
     package var joint: String { example.first { "=:".contains($0) } == "=" ? "=" : ":" }
 
     /// Whether its texts are names of workloads.
@@ -108,10 +108,10 @@ package struct ConfigurationKey: Sendable {
     package static func named(_ name: String) -> ConfigurationKey? { all.first { $0.name == name } }
 }
 
-/// What the names in a configuration are relative to.
+/// The context in which a configuration's names are resolved.
 package struct ConfigurationNames: Sendable {
     package let namespace: String
-    /// One's own, where it is known.
+    /// The workload's own trust domain, if known.
     package let trustDomain: String?
 
     package init(namespace: String, trustDomain: String?) {

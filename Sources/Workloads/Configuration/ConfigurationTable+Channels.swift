@@ -51,7 +51,7 @@ extension WorkloadConfiguration {
         }
     }
 
-    /// What channels can't go with.
+    /// The contradictions that involve channels.
     func channelsWithout() -> [Contradiction] {
         var found = repeated("publishes", publishes.map(\.spelling))
         found += repeated("subscribes", subscribes.map(\.spelling))

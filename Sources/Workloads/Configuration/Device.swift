@@ -49,7 +49,7 @@ package enum Device: Hashable, Sendable {
         return path + (target == path ? "" : ":" + target) + (permissions == "rwm" ? "" : ":" + permissions)
     }
 
-    /// What a host must have: a whole path, or a CDI name.
+    /// The device that a host must have: a whole path, or a CDI name.
     package var onHost: String {
         switch self {
         case .path(let path, _, _): path
@@ -63,7 +63,7 @@ package enum Device: Hashable, Sendable {
     }
 }
 
-/// What CDI files say that a program needs for some devices. `mesh` reads those files for the launcher and the runner.
+/// A program's requirements for some devices, from CDI files. `mesh` reads those files for the launcher and the runner.
 package struct DeviceEdits: Hashable, Sendable {
     /// The hidden command of `mesh` that takes CDI names and writes this.
     package static let subcommand = "device-edits"
@@ -89,7 +89,7 @@ package struct DeviceEdits: Hashable, Sendable {
     /// Directories with the driver's libraries that a loader doesn't search by itself.
     package var libraryDirectories: [String] = []
     package var groups: [UInt32] = []
-    /// What the files ask for, and isn't done.
+    /// Requests of the files that mesh doesn't carry out.
     package var notes: [String] = []
     /// Why the devices can't be had here, and what to do; empty where they can.
     package var failure = ""

@@ -41,8 +41,8 @@ extension WorkloadConfiguration {
 
 // MARK: - Canonical form
 
-/// One host on one port is a pair, as it always was. All else stands in a list of its own, each entry with its
-/// place among the lines: earlier versions pass over that list, and so keep shut what they don't know.
+/// A single host and port is encoded as a pair. All other lines go in a separate list, each with its index among the lines.
+/// Earlier versions skip that list, and so deny what they don't know.
 extension WorkloadConfiguration.Egress {
     private var pair: CBOR? {
         guard let host, ports.count == 1 else { return nil }

@@ -1,11 +1,11 @@
-// What `egress` opens beyond single hosts: networks, the host's own private ones, and all that is public.
+// Destinations of `egress` other than single hosts: networks, the host's private networks, and all public addresses.
 
 import Identity
 import Primitives
 
 /// Where an address lies, as the host's own kernel has it.
 package enum AddressScope: Hashable, Sendable {
-    /// It is one of the host's own.
+    /// An address of the host itself.
     case host
     /// In a network that the host is in.
     case link

@@ -21,7 +21,7 @@ extension WorkloadConfiguration.Egress {
         }
         let destination = try WorkloadConfiguration.Egress.destination(name, in: text)
         self.init(destination, ports ?? .allPorts)
-        // What releases have read before is told of elsewhere, so that it goes on launching.
+        // Lines that earlier releases accepted are reported elsewhere, so that their workloads still launch.
         if let host, self.ports.count > 1,
             let error = WorkloadConfiguration.Egress.obstacle(to: host, in: text)
         {
@@ -29,7 +29,7 @@ extension WorkloadConfiguration.Egress {
         }
     }
 
-    /// What stands before the colon of the ports, and what behind it.
+    /// Splits the text at the colon before the ports.
     private static func split(_ text: String) throws(ConfigurationError) -> (String, ports: String?) {
         if text.hasPrefix("["), let end = text.firstIndex(of: "]") {
             let host = String(text[text.index(after: text.startIndex)..<end])

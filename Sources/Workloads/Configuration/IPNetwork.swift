@@ -44,7 +44,7 @@ package struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
         return IPNetwork(other, length).start == start
     }
 
-    /// Its first address.
+    /// The network's first address.
     package var start: IPAddress {
         if let number = address.v4 {
             return IPAddress(v4: length == 0 ? 0 : number & (.max << (32 - UInt32(length))))
@@ -78,7 +78,7 @@ extension IPAddress {
         }
     }
 
-    /// What `NetworkLiteral` has found to be an IPv6 address.
+    /// Parses a text that `NetworkLiteral` has accepted as an IPv6 address.
     private init?(groups text: String) {
         var before: [UInt8] = []
         var after: [UInt8]?

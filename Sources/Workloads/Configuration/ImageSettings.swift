@@ -1,4 +1,4 @@
-// What a workload has of an image: its file tree, and how the program begins in it. The terms are docker's.
+// A workload's image settings: its file tree, and how the program starts in it. The terms are docker's.
 
 import Primitives
 
@@ -13,7 +13,7 @@ package struct ImageSettings: Hashable, Sendable {
     package var directory = ""
     package var volumes: [Volume] = []
     package var devices: [Device] = []
-    /// What the program takes its host's name to be; empty for the workload's.
+    /// The host name that the program sees; empty for the workload's name.
     package var hostName = ""
     /// Rights of root that are added (`NET_ADMIN`) or taken away (`-CHOWN`), beyond docker's usual ones; `ALL` is each.
     package var capabilities: [String] = []
@@ -67,9 +67,9 @@ package struct Volume: Hashable, Sendable {
 extension Volume {
     /// A shared directory that lies on the disk: `memory/disk.cache:/cache`. Earlier releases keep it in memory.
     package enum Scratch: String, CaseIterable, Sendable {
-        /// It outlives the ends of an instance's program, until the program's image, command or variables change.
+        /// The directory survives exits of an instance's program, until the program's image, command or variables change.
         case ofInstance = "disk."
-        /// It is empty at each launch.
+        /// The directory is empty at each launch.
         case ofLaunch = "disk-once."
     }
 
@@ -151,7 +151,7 @@ extension ConfigurationGrammar {
         return text
     }
 
-    /// What a program of an image takes its host's name to be; it may be empty.
+    /// Parses the host name that an image's program sees; it may be empty.
     package static func hostName(_ text: String) throws(ConfigurationError) -> String {
         guard text.utf8.count <= 64, text.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
             throw ConfigurationError("\"\(text)\" can't be a host's name", fix: "use 64 letters at most")

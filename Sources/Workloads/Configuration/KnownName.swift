@@ -10,7 +10,7 @@ package struct KnownName: Hashable, Sendable {
         case address(String)
         /// Another name outside, likewise.
         case host(String)
-        /// What questions for a service (SRV) are answered with.
+        /// The answer to SRV queries.
         case service(String, port: UInt16)
     }
 

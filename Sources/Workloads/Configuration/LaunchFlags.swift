@@ -1,11 +1,11 @@
-// What flags of mesh-launch said beside the config file, kept in the instance's directory: a reload puts them
-// over the file again.
+// The flags that mesh-launch got besides the config file. They are stored in the instance's directory, so that a reload can apply
+// them over the file again.
 
 import Identity
 import Primitives
 
 package struct LaunchFlags: Hashable, Sendable {
-    /// What the flags say, over an empty configuration.
+    /// The flags' values, applied to an empty configuration.
     @Boxed private var values: WorkloadConfiguration
     /// The keys of one value that a flag gave.
     private var given: Set<String> = []
@@ -14,7 +14,7 @@ package struct LaunchFlags: Hashable, Sendable {
 
     package init() { values = LaunchFlags.empty }
 
-    /// Its name is never read.
+    /// This configuration's name is never read.
     private static let empty = WorkloadConfiguration(
         workload: (try? WorkloadName(namespace: "default", name: "flags"))!)
 

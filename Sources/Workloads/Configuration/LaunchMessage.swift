@@ -1,5 +1,5 @@
-// What launcher and sidecar say to each other, over the SOCK_SEQPACKET socket that the sidecar finds as
-// descriptor 3. One message a packet; descriptors ride beside it (SCM_RIGHTS).
+// The messages between launcher and sidecar, over the SOCK_SEQPACKET socket that the sidecar finds as descriptor 3. One message a
+// packet; descriptors ride beside it (SCM_RIGHTS).
 //
 // A launcher lives as long as its program, and its sidecars are those that are installed when they start. So either side may
 // be newer than the other, and passes over fields and messages that it doesn't know. The first release doesn't: it counts
@@ -9,7 +9,7 @@
 import Identity
 import Primitives
 
-/// What a launcher or a sidecar knows beyond the first messages. Each new one that matters to the other side is one more.
+/// The protocol level of a launcher or a sidecar. Each addition that matters to the other side raises it by one.
 package enum LaunchProtocolLevel {
     /// `LauncherMessage.kept` and `.dials`, with what the sidecar says to them.
     package static let keeping: UInt64 = 1
@@ -40,7 +40,7 @@ package enum LauncherMessage: Hashable, Sendable {
     case finish(waitStatus: Int32)
     /// The answer to the sidecar's `speaks`.
     case speaks(UInt64)
-    /// What an earlier sidecar had kept under this name, which comes beside it. All of them come before `network`.
+    /// An attached descriptor that an earlier sidecar kept under this name. All such messages come before `network`.
     case kept(String)
     /// The workload's connections and datagrams that find no listener are held in M, and told by the descriptor beside it.
     case dials
@@ -84,7 +84,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case speaks(UInt64)
     /// Keep the descriptor beside it for the next sidecar, should this one be killed.
     case keep(String)
-    /// It is needed no more.
+    /// The descriptor kept under this name is no longer needed.
     case release(String)
     /// Let the kernel go on with one that it holds, by its number.
     case goOn(UInt32)
@@ -94,7 +94,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case left
     /// A launch without a program needs the host's socket for this line of `publish`.
     case openPort(Publication)
-    /// It needs no sockets but those of these lines.
+    /// The sidecar needs only the sockets of these lines.
     case keepPorts([Publication])
     /// A client of `mesh forward` wasn't served.
     case clientRefused
@@ -115,7 +115,7 @@ package struct SidecarStart: Hashable, Sendable {
     package var configDirectory: String
     /// SHA-256 of the executable, where the launcher could read it.
     package var executableDigest: [UInt8]?
-    /// What runs the executable, where it is a script.
+    /// The executable's interpreter, if it is a script.
     package var interpreter: ScriptInterpreter?
     /// The config file, for `mesh reload`; nil where only flags were given.
     package var configurationPath: String?

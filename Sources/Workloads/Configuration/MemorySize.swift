@@ -31,7 +31,7 @@ extension ConfigurationGrammar {
             let count = Double(Substring(number))
         else { return nil }
         var unit = text.dropFirst(number.count).lowercased()
-        // One space, as in "256 MB".
+        // Allow one space, as in "256 MB".
         if unit.utf8.count > 1, unit.hasPrefix(" ") { unit.removeFirst() }
         let shifts: [(unit: String, shift: UInt64)] = [("k", 10), ("m", 20), ("g", 30), ("t", 40)]
         if unit.isEmpty || unit == "b" { return count }
@@ -45,7 +45,7 @@ extension ConfigurationGrammar {
 extension Limits {
     /// How much longer a launch takes to end while its state finishes a large change.
     package static let stateClosingDuration = MonotonicTime.Duration.seconds(60)
-    /// What a state may be given, in bytes.
+    /// The bounds of a state's memory, in bytes.
     package static let stateMemoryMinimum: UInt64 = 1 << 20
     package static let stateMemoryMaximum: UInt64 = 1 << 60
 }

@@ -77,7 +77,7 @@ package struct MeshPaths: Hashable, Sendable {
     package var topicsSocket: String { nodeDirectory + "/topics.sock" }
     package var issuerSocket: String { nodeDirectory + "/issuer.sock" }
     package var nodeLock: String { nodeDirectory + "/lock" }
-    /// What an issuer leaves for the next one while the machine is up.
+    /// The file that an issuer leaves for the next one while the machine is up.
     package var issuerRightsFile: String { nodeDirectory + "/rights" }
     private static func runnerDirectory(below runtime: String) -> String { runtime + "/runner" }
     package var runnerDirectory: String { MeshPaths.runnerDirectory(below: runtime) }
@@ -136,10 +136,10 @@ package struct MeshPaths: Hashable, Sendable {
     package var issuerPolicyHeadFile: String { issuerDirectory + "/policy.head" }
     package var nodeLog: String { domain + "/node.log" }
     package var runnerLog: String { state + "/runner.log" }
-    /// What a runner keeps: a directory for each namespace, and in it one for each workload.
+    /// The runner's managed workloads: a directory for each namespace, and in it one for each workload.
     package var managedDirectory: String { state + "/kept" }
     package var tombstonesDirectory: String { state + "/node" }
-    /// What a node leaves for the next one: incarnations and tombstones.
+    /// The file that a node leaves for the next one: incarnations and tombstones.
     package var nodeMemoryFile: String { tombstonesDirectory + "/instances" }
 
     // MARK: Configuration

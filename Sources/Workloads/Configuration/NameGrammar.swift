@@ -41,7 +41,7 @@ extension WorkloadConfiguration.Accept {
 extension ConfigurationGrammar {
     private static let scheme = "spiffe://"
 
-    /// What stands before and behind the colon of `client:8080,8081`.
+    /// Splits `client:8080,8081` at the colon.
     static func nameAndPorts(_ text: String) -> (name: String, ports: String?) {
         let start = text.index(text.startIndex, offsetBy: text.hasPrefix(scheme) ? scheme.count : 0)
         guard let colon = text[start...].firstIndex(of: ":") else { return (text, nil) }

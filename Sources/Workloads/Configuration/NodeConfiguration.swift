@@ -42,7 +42,7 @@ package struct NodeConfiguration: Hashable, Sendable {
         /// Hosts leave their addresses in the DHT.
         case internet
 
-        /// What `mesh invite` and `mesh join` write: the internet is asked only where somebody has said so.
+        /// The default that `mesh invite` and `mesh join` write. Discovery on the internet is opt-in.
         package static let usual = [Discovery.hosts, .lan]
     }
 
@@ -127,7 +127,7 @@ extension NodeConfiguration {
 package struct NodeConfigurationKey: Sendable {
     package let name: String
     package let field: any WritableKeyPath<NodeConfiguration, [String]> & Sendable
-    /// One entry.
+    /// A single entry of the list.
     package let example: String
     /// For docs/CONFIGURATION.md.
     package let explanation: String

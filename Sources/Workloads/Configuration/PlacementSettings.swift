@@ -5,11 +5,11 @@ import Primitives
 package struct PlacementSettings: Hashable, Sendable {
     package enum Count: Hashable, Sendable {
         case number(UInt64)
-        /// One on each host that may have it.
+        /// An instance on each eligible host.
         case eachHost
     }
 
-    /// What each instance is reckoned to need, so that no host is asked for more than it has.
+    /// The resources that each instance is expected to need, so that no host is asked for more than it has.
     package struct Reserve: Hashable, Sendable {
         /// In bytes.
         package var memory: UInt64 = 0
@@ -43,11 +43,11 @@ package struct PlacementSettings: Hashable, Sendable {
     package var conditions: [Condition] = []
     /// A changed one ends before the next begins, though two could run side by side.
     package var endsFirst = false
-    /// It must never run twice, not for a moment either.
+    /// The workload must never run twice, not even for a moment.
     package var isExclusive = false
     /// The only host that runs it, where it is exclusive; named when it is applied.
     package var home = ""
-    /// What becomes of the data in its volumes.
+    /// The settings for the data in the workload's volumes.
     package var data = DataSettings()
     /// When the tags of its images are looked up, and followed to newer images.
     package var update = Schedule()
@@ -58,7 +58,7 @@ package struct PlacementSettings: Hashable, Sendable {
 }
 
 extension PlacementSettings {
-    /// One of the texts of `instances`: `3`, `each-host`, or one of a range.
+    /// Parses one value of `instances`: `3`, `each-host`, or a part of a range.
     package mutating func readInstances(_ text: String) throws(ConfigurationError) {
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else {

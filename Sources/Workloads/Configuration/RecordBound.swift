@@ -85,7 +85,7 @@ package struct RecordSweep {
         }
     }
 
-    /// What workloads have asked for themselves. The host's bound doesn't hold for these.
+    /// The bounds that workloads have set for themselves. The host's bound doesn't hold for these.
     package var bounds: [String: RecordBound]
 
     package init(bounds: [String: RecordBound] = [:]) { self.bounds = bounds }
@@ -139,7 +139,7 @@ package struct RecordRemoval: Hashable, Sendable {
         self.until = until
     }
 
-    /// One for each workload, by their names.
+    /// A removal for each workload, sorted by name.
     package static func all(of series: [RecordSweep.Series]) -> [RecordRemoval] {
         Dictionary(grouping: series, by: \.workload).map { workload, series in
             RecordRemoval(
@@ -150,7 +150,7 @@ package struct RecordRemoval: Hashable, Sendable {
 }
 
 extension Limits {
-    /// What `records-kept` may say, in bytes.
+    /// The bounds of `records-kept`, in bytes.
     package static let recordBoundMinimum: UInt64 = 1 << 20
     package static let recordBoundMaximum: UInt64 = 1 << 40
     package static let recordDaysMaximum: UInt64 = 36_500

@@ -5,7 +5,7 @@ package struct TelemetryEndpoint: Hashable, Sendable, CustomStringConvertible {
     /// A name or an address, an IPv6 one without its brackets.
     package let host: String
     package let port: UInt16
-    /// What stands before `/v1/traces`, without a slash at its end.
+    /// The path before `/v1/traces`, without a trailing slash.
     package let base: String
 
     /// The path that spans are posted to (OTLP specification, "OTLP/HTTP Request").

@@ -51,11 +51,11 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package enum Datapath: String, Hashable, Sendable { case auto, veth, slirp }
     package enum Consistency: String, Hashable, Sendable {
         case none, eventual, strong
-        /// It votes on the changes of a strong state, and has none of it.
+        /// The replica votes on the changes of a strong state, but stores none of its data.
         case witness
     }
 
-    /// What becomes of new flows while their records can't be kept.
+    /// How new flows are handled while their records can't be stored.
     package enum RecordKeeping: String, Hashable, Sendable {
         /// They open; what is lost is counted, and a gap stands in the records.
         case optional
@@ -130,9 +130,9 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var schedule = Schedule()
     /// When callers are to find it; nil for as soon as it listens.
     package var readiness: Readiness?
-    /// What it has of an image, and what its program begins with.
+    /// The workload's image, and the settings that its program starts with.
     package var image = ImageSettings()
-    /// What it calls others, beside their names in the mesh.
+    /// The workload's aliases for others, besides their names in the mesh.
     package var names: [KnownName] = []
     package var placement = PlacementSettings()
     /// The most that it may take of its host.
@@ -143,7 +143,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         package enum Fsync: String, Hashable, Sendable, CaseIterable {
             /// A command is answered when what it changed is on disk.
             case always
-            /// What changed is on disk a tenth of a second later.
+            /// A change is on disk a tenth of a second later.
             case interval
             /// When the kernel sees fit.
             case none

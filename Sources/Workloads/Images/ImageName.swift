@@ -1,4 +1,4 @@
-// What an image is called: `nginx`, `ghcr.io/a/b:1`, `localhost:5000/x@sha256:…`. The grammar is docker's.
+// An image's name: `nginx`, `ghcr.io/a/b:1`, `localhost:5000/x@sha256:…`. The grammar is docker's.
 
 import Primitives
 

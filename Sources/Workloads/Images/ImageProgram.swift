@@ -34,7 +34,7 @@ package struct ImageProgram: Hashable, Sendable {
         }
         environment = variables
         let directory = settings.directory.isEmpty ? image.directory : settings.directory
-        // One that is written without its beginning is meant from the image's own directory on.
+        // A relative path is resolved against the image's working directory.
         let isWhole = directory.isEmpty || directory.hasPrefix("/")
         let start = image.directory.hasPrefix("/") ? image.directory : "/"
         self.directory =

@@ -1,4 +1,4 @@
-// Who a program of an image runs as, by the image's own /etc/passwd and /etc/group.
+// The user that a program of an image runs as, by the image's own /etc/passwd and /etc/group.
 
 import Primitives
 
@@ -38,7 +38,7 @@ package struct ImageUser: Hashable, Sendable {
                     "the image has no group \(parts[1])", fix: "use one of its /etc/group, or a number")
             }
             groupID = id
-            // Whoever names a group has that one alone.
+            // An explicit group means no supplementary groups.
             groups = []
             return
         }

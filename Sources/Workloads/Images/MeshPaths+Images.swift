@@ -43,7 +43,7 @@ extension MeshPaths {
 
     package func imageTree(_ image: StoredImage) -> String { "\(imageTreesDirectory)/\(image.treeName)" }
 
-    /// What a managed workload has changed in its image's files, a directory for each instance: `0`, `1`, …
+    /// A managed workload's changes to its image's files, a directory for each instance: `0`, `1`, …
     package func managedChangesDirectory(_ workload: WorkloadName) -> String {
         "\(imageChangesDirectory)/kept/\(workload.namespace)/\(workload.name)"
     }

@@ -1,5 +1,5 @@
-// What is kept of an image beside its files: by which digest they lie there, and how its program begins. The terms are
-// those of the image's own configuration, which only `mesh image` reads.
+// An image's stored metadata: the digest under which its files are stored, and how its program starts. The terms are those of the
+// image's own configuration, which only `mesh image` reads.
 
 import Primitives
 
@@ -90,7 +90,7 @@ extension StoredImage {
             .known
         do throws(CBORError) {
             self.init(name: try fields.text(Key.name, "name"), digest: try fields.text(Key.digest, "digest"))
-            // It becomes the name of a directory.
+            // The digest becomes the name of a directory.
             guard ImageName.isDigest(digest) else { throw .unexpected(field: "digest") }
             entrypoint = try fields.texts(Key.entrypoint, "entrypoint")
             command = try fields.texts(Key.command, "command")

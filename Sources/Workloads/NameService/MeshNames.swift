@@ -6,7 +6,7 @@ import Primitives
 package enum MeshNames {
     /// Where a workload finds its state; no workload is called so.
     package static let state = "state.mesh"
-    /// What the label of a version begins with.
+    /// The prefix of a version's label.
     static let versionMark = "v--"
 
     /// A question's name, as far as the mesh knows such names.

@@ -1,4 +1,4 @@
-// What the name service asks the core, and what it is told.
+// The name service's questions to the core, and their answers.
 
 import Identity
 

@@ -144,9 +144,9 @@ package struct VirtualAddresses: Sendable {
         domain.bytes.prefix(5).reduce(UInt64(0xFD)) { $0 << 8 | UInt64($1) } << 16
     }
 
-    /// What tells the upper /49 from the lower one.
+    /// The bit that tells the upper /49 from the lower one.
     private static let localBit: UInt64 = 0x8000
-    /// What tells the upper /16 from the lower one.
+    /// The bit that tells the upper /16 from the lower one.
     private static let networkBit: UInt32 = 0x0001_0000
 
     // MARK: On disk

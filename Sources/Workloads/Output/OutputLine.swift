@@ -8,7 +8,7 @@ import Primitives
 package struct OutputLine: Equatable, Sendable {
     package enum Stream: String, Sendable, CaseIterable {
         case stdout, stderr
-        /// What mesh itself says of the program: losses, and the end.
+        /// Notes from mesh itself about the program: lost output, and its exit.
         case mesh
     }
 
@@ -46,7 +46,7 @@ package struct OutputLine: Equatable, Sendable {
     /// Of one entry's text; a longer line has several.
     package static let textBytesMaximum = 16 << 10
 
-    /// What stands before the text of each entry that is written at one moment.
+    /// The prefix of each entry that is written at `time`.
     package static func head(_ time: WallTime, _ stream: Stream, isWhole: Bool) -> [UInt8] {
         Array("\(time.rfc3339) \(stream.rawValue) \(isWhole ? "F" : "P") ".utf8)
     }

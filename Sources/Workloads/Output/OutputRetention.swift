@@ -3,7 +3,7 @@
 import Primitives
 
 package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
-    /// What a file may hold before the next one begins.
+    /// The size at which a file is rotated.
     package var bytes: UInt64
     /// Files beside each other, the one that is written among them.
     package var files: UInt64
@@ -75,7 +75,7 @@ extension OutputRetention {
 }
 
 extension Limits {
-    /// What a file of a workload's log may be given, in bytes: some whole lines at least.
+    /// The bounds of a log file's size, in bytes. The minimum holds a few whole lines.
     package static let outputBytesMinimum: UInt64 = 64 << 10
     package static let outputBytesMaximum: UInt64 = 1 << 40
     package static let outputFilesMaximum: UInt64 = 100

@@ -56,7 +56,7 @@ package enum GatewayPlan {
 }
 
 extension WorkloadSpec {
-    /// Its published ports, as lines of a gateway.
+    /// The spec's published ports, as lines of a gateway.
     package var gatewayLines: [Publication] {
         published.map { publication in
             var line = publication

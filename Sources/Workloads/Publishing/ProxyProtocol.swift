@@ -5,7 +5,7 @@ import Identity
 import Primitives
 
 package enum ProxyProtocol {
-    /// What a header says of the connection that it begins.
+    /// A header's description of its connection.
     package struct Header: Hashable, Sendable {
         /// Nil where the proxy speaks for itself, or of something that isn't TCP.
         package var client: Endpoint?
@@ -19,7 +19,7 @@ package enum ProxyProtocol {
 
     package enum Reading: Hashable, Sendable {
         case header(Header)
-        /// It may become one.
+        /// The bytes so far may be the start of a header.
         case incomplete
         case none
     }
@@ -64,7 +64,7 @@ package enum ProxyProtocol {
 
     // MARK: Reading
 
-    /// What the first bytes of a connection are.
+    /// Parses the first bytes of a connection.
     package static func read(_ bytes: [UInt8]) -> Reading {
         if bytes.starts(with: signature.prefix(bytes.count)) { return readBinary(bytes) }
         let name = Array("PROXY ".utf8)

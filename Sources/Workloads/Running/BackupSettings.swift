@@ -28,7 +28,7 @@ package struct BackupSettings: Hashable, Sendable {
 
     private static let fix = "write {to: /mnt/backups/shop, at: \"0 3 * * *\", keep: 7}"
 
-    /// One of the key's texts: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, or a variable.
+    /// Parses one value of the key: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, or a variable.
     package static func read(_ text: String, into settings: inout BackupSettings?) throws(ConfigurationError)
     {
         let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
@@ -100,7 +100,7 @@ package struct BackupSettings: Hashable, Sendable {
         for text in items.compactMap(\.asText) { try? BackupSettings.read(text, into: &settings) }
         guard let settings else { return nil }
         self = settings
-        // It names files.
+        // The id is used in file names.
         if let id = try? CBORFields(array: items.last).text(0, maximum: 64), id.allSatisfy(\.isHexDigit) {
             keyID = id
         }

@@ -28,7 +28,7 @@ package struct CarriedFile: Hashable, Sendable {
         try self.init(
             name: fields.text(0), mode: fields.integer(2), user: fields.integer(3), group: fields.integer(4),
             content: fields.bytes(1))
-        // It becomes a path below its namespace's directory.
+        // The name becomes a path below its namespace's directory.
         let parts = name.split(separator: "/", omittingEmptySubsequences: false)
         guard (1...512).contains(name.utf8.count), !name.utf8.contains(0),
             parts.allSatisfy({ (1...255).contains($0.utf8.count) && $0 != "." && $0 != ".." })

@@ -79,7 +79,7 @@ extension CronLine {
     }
 }
 
-/// One of the five.
+/// A field of a cron line, which has five.
 private struct CronField: Sendable {
     let what: String
     let range: ClosedRange<Int>

@@ -1,4 +1,4 @@
-// What becomes of the data in a workload's named volumes. A change of it restarts nothing.
+// The settings for the data in a workload's named volumes. Changing them restarts nothing.
 
 import Primitives
 

@@ -17,7 +17,7 @@ package struct HealthCheck: Hashable, Sendable {
     package var timeout = MonotonicTime.Duration.seconds(30)
     /// Failures in a row after which the program is unhealthy.
     package var retries: UInt32 = 3
-    /// What it may take to begin, beside the time that so many retries take.
+    /// The time that the program may take to start, in addition to the time for `retries` checks.
     package var startPeriod = MonotonicTime.Duration.seconds(0)
     /// The longest pause between checks before the first that is well.
     package var startInterval = MonotonicTime.Duration.seconds(5)
@@ -66,7 +66,7 @@ extension ConfigurationGrammar {
     private static let testFix =
         "write http://localhost:8080/health, tcp://localhost:5432 or a command such as [pg_isready, -q]"
 
-    /// One text: a URL or port of the workload's own, or what a shell runs. Nil for `none`.
+    /// Parses a single text: a URL or port of the workload's own, or a shell command. Nil for `none`.
     package static func healthCheck(_ text: String) throws(ConfigurationError) -> HealthCheck? {
         if ["none", "no", "off", "false"].contains(text.lowercased()) { return nil }
         guard let end = text.range(of: "://") else {
@@ -202,7 +202,7 @@ extension HealthCheck {
             ] + (program.map { [("program", .text($0))] } ?? []))
     }
 
-    /// What can't be so; nil where all can.
+    /// The error in these settings; nil if they are consistent.
     package var contradiction: ConfigurationError? {
         if interval < Limits.healthIntervalMinimum || startInterval < Limits.healthIntervalMinimum {
             return ConfigurationError("health is checked without a pause", fix: "write interval: 1s, or more")

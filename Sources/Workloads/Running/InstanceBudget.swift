@@ -42,7 +42,7 @@ extension InstanceBudget {
         return isShare ? .share(number) : .number(number)
     }
 
-    /// One of the key's texts: `2` alone, or `least=2`, `missing=1`, `group=NAME`.
+    /// Parses one value of the key: `2` alone, or `least=2`, `missing=1`, `group=NAME`.
     package static func read(
         _ text: String, into budget: inout InstanceBudget?
     ) throws(ConfigurationError) {

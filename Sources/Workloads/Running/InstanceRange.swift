@@ -3,7 +3,7 @@
 import Primitives
 
 package struct InstanceRange: Hashable, Sendable {
-    /// What each instance is to use, on average.
+    /// The target for each instance's average usage.
     package enum Amount: Hashable, Sendable {
         /// Hundredths of what it reserves.
         case share(UInt64)
@@ -36,7 +36,7 @@ extension Limits {
 extension InstanceRange {
     private static let fix = "write {least: 2, most: 10, processor: 70%}"
 
-    /// One of the key's texts: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m`, `down=never`.
+    /// Parses one value of the key: `least=2`, `most=10`, `processor=70%`, `memory=512MiB`, `up=1m`, `down=never`.
     package mutating func read(_ name: String, _ text: String) throws(ConfigurationError) {
         switch name.lowercased() {
         case "least", "min", "minimum": least = try InstanceRange.count(text)
@@ -114,7 +114,7 @@ extension Limits {
 }
 
 extension PlacementSettings {
-    /// What can't be so; nil where all can.
+    /// The error in the range's settings; nil if they are consistent.
     package var contradiction: ConfigurationError? {
         guard let range else { return nil }
         if range.most < range.least {

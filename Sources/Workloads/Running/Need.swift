@@ -5,11 +5,11 @@ import Primitives
 
 package struct Need: Hashable, Sendable {
     package enum Condition: String, Sendable, CaseIterable {
-        /// It runs, and didn't end at once.
+        /// The needed workload runs, and didn't end at once.
         case started
-        /// Its health check says so.
+        /// The needed workload passes its health check.
         case healthy
-        /// It has run, and ended with exit code 0.
+        /// The needed workload has run, and ended with exit code 0.
         case completed
     }
 

@@ -15,7 +15,7 @@
 import Identity
 import Primitives
 
-/// What orders are judged by.
+/// The trust bundle and revocations against which orders are verified.
 package struct OrderTrust: Hashable, Sendable {
     package let bundle: TrustBundle
     /// Key ids.

@@ -8,7 +8,7 @@ package struct PlacedList: Hashable, Sendable {
         package var workload: WorkloadName
         /// The file that it was applied from, on the host where that was.
         package var source = ""
-        /// Its only host; empty where any may have it.
+        /// The workload's only host; empty if any host may run it.
         package var home: String { placement.home }
         package var version: UInt64 = 0
         /// With no instances while it is stopped.

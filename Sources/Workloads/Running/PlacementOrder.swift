@@ -27,7 +27,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package var subject: Subject
     /// Nil in orders of earlier releases.
     package var origin: Origin?
-    /// It stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
+    /// The order stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
     package var isPause = false
 
     package struct Origin: Hashable, Sendable {
@@ -169,7 +169,7 @@ extension PlacementOrder {
         try? Certificate(canonical: CBORFields(array: CBOR(canonical: bytes), atMost: 3).bytes(1))
     }
 
-    /// What it says, where the domain stands by it.
+    /// Decodes an order, and verifies it against the domain's trust bundle.
     ///
     /// - Parameter revoked: ids of the keys that the policy in force revokes, whenever they have signed.
     package init(
@@ -201,7 +201,7 @@ extension PlacementOrder {
             switch subject {
             case .run(let spec, _, _): certificate.contents.names.contains { $0.matches(spec.workload) }
             case .remove(let name): certificate.contents.names.contains { $0.matches(name) }
-            // Whoever may place everything also says what hosts are for.
+            // Only a key that may place every workload may give orders about hosts.
             case .host: certificate.contents.names.contains(IdentityPattern(namespace: .any, name: .any))
             }
         guard isPermitted else { throw .notPermitted }

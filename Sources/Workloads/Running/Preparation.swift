@@ -1,4 +1,4 @@
-// What is done before mesh-launch, in the process that becomes it.
+// The setup that runs before mesh-launch, in the process that becomes it.
 
 import Primitives
 

@@ -18,13 +18,13 @@ package struct ProgramOrder: Hashable, Sendable {
     package var directory: [UInt8]?
     /// Whether its standard input is a terminal that becomes its own.
     package var hasTerminal = false
-    /// What is asked in place of a program; the words are only what the process is called then.
+    /// A probe to run in place of a program; `words` then only names the process.
     package var probe: ServiceProbe?
     /// In the files of which of the workload's programs, and as its user; nil for the first's.
     package var program: String?
     /// Which of the workload's programs this is a run of; nil for a further one.
     package var run: String?
-    /// What it gets in place of SIGTERM.
+    /// The signal that the program gets in place of SIGTERM.
     package var stopSignal: Int32?
 
     package init(words: [[UInt8]]) { self.words = words }

@@ -17,7 +17,7 @@ import Primitives
 package struct ProgramStatus: Hashable, Sendable {
     package var name: String
     package var isRunning: Bool
-    /// It has ended, and is started again after a pause.
+    /// The program has ended, and is started again after a pause.
     package var startsAgain: Bool
     /// Since when, in milliseconds since 1970; 0 where nothing was started yet.
     package var since: UInt64
@@ -52,12 +52,12 @@ package struct ProgramSet: Sendable {
 
     package private(set) var entries: [Entry]
     private let ends: String
-    /// What the workload ends with, once that is decided.
+    /// The wait status that the workload ends with, once that is decided.
     private var decided: Int32?
     /// Nothing is started any more.
     private var isEnding = false
     private var killAt: MonotonicTime?
-    /// Its wait status, once all is over.
+    /// The workload's wait status, once all is over.
     package private(set) var outcome: Int32?
 
     /// - Parameter ends: `all`, `any`, or the name of the program with which the workload ends.
@@ -128,7 +128,7 @@ package struct ProgramSet: Sendable {
         }
     }
 
-    /// What needs one that has failed permanently never begins, and is over with it.
+    /// Ends, without starting them, the programs that need a permanently failed one.
     private mutating func endHopeless() {
         for _ in entries {
             for index in entries.indices where entries[index].starts == 0 && !entries[index].isOver {
@@ -143,7 +143,7 @@ package struct ProgramSet: Sendable {
     /// SIGTERM.
     private static let terminate: Int32 = 15
 
-    /// What the workload ends with; nil while it goes on.
+    /// The wait status that the workload ends with; nil while it goes on.
     private var decision: Int32? {
         let over = entries.filter(\.isOver)
         switch ends {
@@ -201,7 +201,7 @@ extension WorkloadSpec.Restart {
 
 extension Limits {
     package static let workloadProgramsMaximum = 32
-    /// What the others have to end in, once the workload does.
+    /// The time that the remaining programs get to exit once the workload ends.
     package static let programsEndingDuration = MonotonicTime.Duration.seconds(10)
 }
 

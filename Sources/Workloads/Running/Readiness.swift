@@ -9,7 +9,7 @@ package enum Readiness: Hashable, Sendable {
     /// As long as all of several programs are, by their own checks.
     case programs
 
-    /// One that has a watch of its own.
+    /// The separate check for readiness, if there is one.
     package var check: HealthCheck? { if case .check(let check) = self { check } else { nil } }
 
     var value: ConfigurationValue {

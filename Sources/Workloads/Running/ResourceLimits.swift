@@ -13,13 +13,13 @@ package struct ResourceLimits: Hashable, Sendable {
 
     package var isSet: Bool { self != ResourceLimits() }
 
-    /// What is limited, as the config file calls it.
+    /// The limited resources, as the config file names them.
     package var names: [String] {
         [("memory", memory), ("processors", processors), ("processes", processes)].filter { $0.1 > 0 }
             .map(\.0)
     }
 
-    /// What several have who share one group: one without a limit may take what there is.
+    /// The combined limits of programs that share one cgroup. A resource is unlimited if any of them has no limit for it.
     package init(together limits: [ResourceLimits]) {
         func sum(_ amount: (ResourceLimits) -> UInt64) -> UInt64 {
             limits.contains { amount($0) == 0 } ? 0 : limits.reduce(0) { $0 + amount($1) }
@@ -34,7 +34,7 @@ package struct ResourceLimits: Hashable, Sendable {
         if others.processes > 0 { processes = others.processes }
     }
 
-    /// What a program has done that was ended for its memory, for people.
+    /// The message for a program that was killed at its memory limit.
     package var exceededMemory: String {
         ResourceLimits.exceeded + " of \(ResourceLimits.size(memory)) of memory"
     }

@@ -1,11 +1,11 @@
-// What `mesh` and mesh-runner say to each other, over the runner's socket: 4 bytes of length, big-endian, then one
-// of these. Each request has one answer.
+// The messages between `mesh` and mesh-runner, over the runner's socket: 4 bytes of length, big-endian, then one of these. Each
+// request has one answer.
 
 import Identity
 import Primitives
 
 package enum RunnerRequest: Hashable, Sendable {
-    /// What is stored here, and how it is.
+    /// Lists this host's managed workloads and their states.
     case list
     /// An order for this host alone, for one of mesh's own workloads. `restarts`: a program that runs by an earlier spec is
     /// started again; without it, it goes on.
@@ -26,16 +26,16 @@ package enum RunnerRequest: Hashable, Sendable {
     case orderAfter(String)
     /// The signed order that held before the one that holds about its workload, signed again.
     case placeFormer([UInt8])
-    /// What each host of the domain has; answered by `hosts`.
+    /// Asks for the status of each host of the domain; answered by `hosts`.
     case hosts
-    /// What all hosts of the domain are to run; answered by `placed`.
+    /// Asks for the workloads that the hosts of the domain are to run; answered by `placed`.
     case placed
-    /// One of the requests about orders and hosts, for the orders of this host alone.
+    /// A request about orders and hosts, for the orders of this host alone.
     indirect case own(RunnerRequest)
     /// The connection is that of the program at the hosts' shared state from now on. Nothing of it is answered; it is
     /// told what to write there.
     case relay
-    /// What stands there. An empty key: all that stood there at the beginning is told.
+    /// An entry of the hosts' shared state. An empty key marks the end of the initial entries.
     case told(key: String, value: [UInt8])
     /// Answered by `revision` once the runner's revision differs from this one, and so at once for 0. The revision rises with each
     /// change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
@@ -45,7 +45,7 @@ package enum RunnerRequest: Hashable, Sendable {
 package enum RunnerAnswer: Hashable, Sendable {
     case list([ManagedWorkload])
     case done
-    /// What is the matter, and what to do.
+    /// The problem, and what to do.
     case refused(String, fix: String)
     /// A signed `PlacementOrder`; nil where there is none.
     case order([UInt8]?)
@@ -69,14 +69,14 @@ package struct PlacedHost: Hashable, Sendable {
     }
 }
 
-/// One workload that a runner keeps.
+/// A workload that a runner manages.
 package struct ManagedWorkload: Hashable, Sendable {
     package enum State: String, Sendable {
         case running
         case ending
-        /// It is started after a pause, or once its needs are met.
+        /// The workload is started after a pause, or once its needs are met.
         case waiting
-        /// It has ended, and was not to be started again.
+        /// The workload has ended, and was not to be started again.
         case ended
         /// Somebody stopped it.
         case stopped
@@ -85,7 +85,7 @@ package struct ManagedWorkload: Hashable, Sendable {
     package var workload: WorkloadName
     package var source: String
     package var state: State
-    /// Its mesh-launch; 0 where none runs.
+    /// The process id of its mesh-launch; 0 if none runs.
     package var process: Int32
     /// How long it is in this state; of one that waits, until the next start.
     package var duration: MonotonicTime.Duration
@@ -101,7 +101,7 @@ package struct ManagedWorkload: Hashable, Sendable {
     package var isPlaced = false
     /// When its schedule has it started next.
     package var nextRun: WallTime?
-    /// It runs, and callers aren't to find it yet.
+    /// The instance runs, but is still hidden from callers.
     package var isUnready = false
 
     /// How many instances there are and why, where that goes by their work; empty for all others.
@@ -118,7 +118,7 @@ package struct ManagedWorkload: Hashable, Sendable {
         }
 
         package var state: State
-        /// What the last check that wasn't well has said.
+        /// The message of the last failed check.
         package var reason: String
 
         package init(state: State, reason: String) {

@@ -13,9 +13,9 @@ package struct Schedule: Hashable, Sendable {
         case every(MonotonicTime.Duration)
     }
 
-    /// What becomes of a time that comes while the program still runs.
+    /// How a scheduled start is handled while the program still runs.
     package enum Overlap: String, Sendable, CaseIterable {
-        /// It is left out.
+        /// The start is skipped.
         case forbid
         /// Another one runs beside it.
         case allow
@@ -49,7 +49,7 @@ package struct Schedule: Hashable, Sendable {
         }
     }
 
-    /// What a start may take in any case.
+    /// The delay that is always allowed for a start.
     private static let moment = MonotonicTime.Duration.seconds(30)
 
     /// Whether a time has come since `last` that is still to be followed.
@@ -108,7 +108,7 @@ extension Schedule {
 // MARK: - Text
 
 extension Schedule {
-    /// One of the key's texts: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
+    /// Parses one value of the key: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
     ///
     /// - Parameter key: only `schedule` has `overlap`.
     package mutating func read(_ given: String, of key: String = "schedule") throws(ConfigurationError) {

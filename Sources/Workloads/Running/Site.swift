@@ -1,4 +1,4 @@
-// One entry of `site:`: names by which browsers reach a workload on every host. A change of it restarts nothing.
+// An entry of `site:`: names by which browsers reach a workload on every host. A change of it restarts nothing.
 
 import Identity
 import Primitives

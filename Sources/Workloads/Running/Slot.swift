@@ -1,4 +1,4 @@
-// One of a workload's instances, by its number.
+// An instance of a workload, identified by its number.
 
 import Identity
 import Primitives

@@ -1,4 +1,4 @@
-// One entry of `programs:`: what it runs, in whose files, and after which others. Pure.
+// An entry of `programs:`: its command, its image, and the programs that it waits for. Pure.
 
 import Identity
 import Primitives
@@ -23,12 +23,12 @@ package struct WorkloadProgram: Hashable, Sendable {
     /// Seen from where the workload begins; nil for there.
     package var directory: String?
     package var restart = WorkloadSpec.Restart.always
-    /// What it has of an image of its own; without a name, it has the workload's files.
+    /// The program's own image settings. Without an image name, it uses the workload's files.
     package var image = ImageSettings()
     /// Of that image.
     package var user = WorkloadConfiguration.User.automatic
     package var needs: [Need] = []
-    /// It is there for the others, and ends with them.
+    /// The program only supports the others, and ends with them.
     package var isHelper = false
     /// Where it fails, this program alone is started again.
     package var health: HealthCheck?
@@ -44,7 +44,7 @@ package struct WorkloadProgram: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// What would run were this program the only one, with its image as the workload's.
+    /// The configuration with this program as the only one, and its image as the workload's.
     package func alone(_ program: WorkloadProgram) -> WorkloadConfiguration {
         var own = self
         own.image = program.image
@@ -75,7 +75,7 @@ extension WorkloadProgram {
             .text(name), .texts(command), .texts(environment),
             directory.map { .text($0) } ?? .null, .text(restart.rawValue),
         ]
-        // What earlier versions don't know stands only where it says something.
+        // Fields that earlier versions don't know are written only when they are in use.
         let isChecked = health != nil || readiness != nil
         if hasImage || !needs.isEmpty || isHelper || isChecked {
             parts += [

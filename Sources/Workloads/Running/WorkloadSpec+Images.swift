@@ -3,8 +3,8 @@
 extension WorkloadSpec {
     private static let appliedName = "MESH_IMAGE_APPLIED"
 
-    /// Its images, as they were when this was applied: another one is a change. Older runners pass it on as a variable, of
-    /// which programs of images hear nothing.
+    /// The digests of the spec's images when it was applied; a different digest is a change. Older runners pass them on as a
+    /// variable, which programs of images don't see.
     package var images: ImageDigests {
         get {
             for name in [WorkloadSpec.appliedName, MeshPaths.orderedImageName] {

@@ -32,7 +32,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var health: HealthCheck?
     /// Of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
     package var networks: [NetworkMembership] = []
-    /// What has to be before it is started.
+    /// The conditions on other workloads that must hold before this one starts.
     package var needs: [Need] = []
     /// When it is started; else it is kept running.
     package var schedule = Schedule()
