@@ -1,4 +1,4 @@
-// What a host knows of the others and of what is wanted, kept so that a change costs what it changes.
+// A host's knowledge of the other hosts and of the specs, indexed so that the cost of a change depends only on its size.
 
 import Identity
 import Primitives
@@ -12,7 +12,7 @@ struct DomainKnowledge: Sendable {
         var heardAt: MonotonicTime
         /// How many of its heartbeats were heard. After some, its host status is that of its present life.
         var beats = 0
-        /// What its instances use, by its last heartbeat.
+        /// The resource usage of the host's instances, from its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
         /// When a short silence ended last for which it was taken for dead, or would have been.
         var falseAlarmAt: MonotonicTime?
@@ -51,7 +51,7 @@ struct DomainKnowledge: Sendable {
         if spec.isScaled { scaled.insert(name) } else { scaled.remove(name) }
         if spec.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
         doubts.insert(name)
-        // What was stopped begins as for the first time.
+        // After a stop, the next start counts as a first start.
         if spec.isRemoved || spec.placement.count == .number(0) {
             served = served.filter { $0.workload != name }
         }
@@ -193,7 +193,7 @@ struct DomainKnowledge: Sendable {
 
     mutating func doubtAll() { doubts = Set(specs.keys) }
 
-    /// What a host has or says of itself has changed: its workloads' slots may be open, or no more.
+    /// Marks the workloads whose slots may have been opened or filled by a change in a host's status.
     mutating func doubtChanges(from old: HostStatus?, to new: HostStatus) {
         guard let old, old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
         for (slot, claim) in new.assignments where old.assignments[slot] != claim {

@@ -1,4 +1,4 @@
-// What all living hosts have promised, and what they are being asked for, as far as this one knows.
+// The load of each living host from its assignments and reservations, as far as this host knows.
 
 import Identity
 import Primitives
@@ -7,7 +7,7 @@ import Workloads
 struct HostLoads {
     private struct Load {
         var reserved = PlacementSettings.Reserve()
-        /// What reserves nothing counts for a little all the same.
+        /// The load in which an instance that reserves nothing still counts for a little.
         var assumed = PlacementSettings.Reserve()
 
         mutating func add(_ reserve: PlacementSettings.Reserve) {

@@ -8,7 +8,7 @@ package struct HostAnswer: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum Obstacle: Hashable, Sendable {
         case duty(HostStatus.Duty)
-        /// It must not run twice, and has this host.
+        /// The workload must not run twice, and is bound to this host.
         case home(String)
         case condition(PlacementSettings.Condition)
         case volume(String, on: [String])
@@ -17,11 +17,11 @@ package struct HostAnswer: Hashable, Sendable {
     package enum Verdict: Hashable, Sendable {
         case silent
         case runs([Slot])
-        /// One of these isn't ready yet.
+        /// At least one of these slots isn't ready yet.
         case starts([Slot])
         /// See `refusal`.
         case refuses
-        /// It is the workload's home, and begins once the workload has ended on this other host.
+        /// The host is the workload's home, and starts it once it has ended on the named host.
         case follows(String, isAlive: Bool)
         case barred(Obstacle)
         case could

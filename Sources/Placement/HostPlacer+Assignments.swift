@@ -1,11 +1,11 @@
-// What becomes of the slots that this host has: kept, changed to another version, handed over or ended.
+// Decides whether each slot of this host is kept, changed to another version, handed over or ended.
 
 import Identity
 import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// What runs here, and this host status doesn't know, was started before this placer began.
+    /// Adopts the launches that the host status lacks. They were started before this placer.
     mutating func adopt(_ launches: [Slot: Launch]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.Assignment(
@@ -110,7 +110,7 @@ extension HostPlacer {
             else { return nil }
             return "\(spec.placement.home) is to run it"
         }
-        // What is known from the disk alone ends nothing.
+        // A status that is known only from the disk ends no instance.
         let others = otherHolders(of: slot).filter {
             !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
         }
@@ -132,13 +132,13 @@ extension HostPlacer {
         return giveUp(slot, spec, launch, at: now)
     }
 
-    /// What doesn't run here goes to another host, if there is one that may have it.
+    /// Gives a slot that fails to run here to another host, if an eligible one exists.
     private mutating func giveUp(
         _ slot: Slot, _ spec: PlacedSpec, _ launch: Launch?, at now: MonotonicTime
     ) -> String? {
         let reason: String
         if let launch {
-            // One of a former version changes, before it is anybody else's.
+            // An instance of a former version is updated before it is given to another host.
             guard case .failing(let how) = launch.standing, launch.version == spec.version else { return nil }
             reason = how
         } else {

@@ -97,6 +97,6 @@ package struct BudgetWait: Hashable, Sendable {
 }
 
 extension Limits {
-    /// What an instance that is to go waits in any case, so that all hosts hear of it.
+    /// The minimum wait before an instance is taken away, so that all hosts hear of it.
     static let goingDuration = MonotonicTime.Duration.seconds(1)
 }

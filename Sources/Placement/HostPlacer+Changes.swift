@@ -34,7 +34,7 @@ extension HostPlacer {
             let changed = claims.filter { $0.version == spec.version }
             guard changed.allSatisfy(\.isProved) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
-            // One before it that nobody has is waited for, unless nobody can have it.
+            // Wait for an earlier slot that no host has, unless no host can take it.
             return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, spec))
         }
     }

@@ -45,7 +45,7 @@ extension HostPlacer {
         }
     }
 
-    /// Its instances on all hosts, but for those that were told to end.
+    /// The workload's instances on all hosts, except those that were told to end.
     func instances(of spec: PlacedSpec) -> [PlacedInstance] {
         (0..<max(1, spec.count)).flatMap { number -> [PlacedInstance] in
             let slot = Slot(spec.workload, number)

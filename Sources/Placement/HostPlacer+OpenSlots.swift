@@ -55,7 +55,7 @@ extension HostPlacer {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
-                // What must not run twice begins once all who had it have said that it has ended.
+                // An exclusive workload starts only after all its former hosts have reported its end.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
@@ -88,7 +88,7 @@ extension HostPlacer {
         _ slot: Slot, _ spec: PlacedSpec, mayBegin: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
         let epoch = nextEpoch(of: slot)
-        // One for an earlier claim was answered by that.
+        // A reservation with an earlier epoch was already answered by an assignment.
         if let own = hostStatus.reservations[slot], own.epoch < epoch { withdraw(slot) }
         func rank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
         let asks = (knowledge.askers[slot] ?? []).compactMap { asker -> (rank: UInt64, host: String)? in
@@ -199,7 +199,7 @@ extension HostPlacer {
         ownReservations[slot] = nil
     }
 
-    /// What was taken, or is wanted no more, isn't asked for any longer.
+    /// Withdraws the reservations for slots that were taken or are no longer wanted.
     private mutating func settleReservations(at now: MonotonicTime) {
         for slot in hostStatus.reservations.keys where openSlots[slot.workload]?.contains(slot) != true {
             guard let spec = specs[slot.workload], slot.number < spec.count else {

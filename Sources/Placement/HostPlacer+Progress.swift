@@ -11,7 +11,7 @@ package enum WaitReason: Hashable, Sendable {
         /// No order names it.
         case unknown
         case stopped
-        /// It needs the waiting one.
+        /// The needed workload in turn needs the waiting one.
         case circular
         case waits(isStuck: Bool)
         /// No living host has it, or can take it.
@@ -105,7 +105,7 @@ extension HostPlacer {
         return former.lazy.compactMap { budgetWait(of: $0.slot, on: $0.host) }.first.map { .budget($0) }
     }
 
-    /// Its slots that no host has.
+    /// The workload's slots that no host has.
     package func unassigned(of name: WorkloadName) -> [Slot] {
         guard let spec = specs[name] else { return [] }
         return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in

@@ -29,7 +29,7 @@ extension HostPlacer {
         return nil
     }
 
-    /// What all claims of this host reserve.
+    /// The resources that all assignments of this host reserve.
     package var reserved: PlacementSettings.Reserve {
         var sum = PlacementSettings.Reserve()
         for slot in hostStatus.assignments.keys {
@@ -54,7 +54,7 @@ extension HostPlacer {
             ?? able.min { HostRanking.rank($0, for: Slot(name)) < HostRanking.rank($1, for: Slot(name)) }
     }
 
-    /// What one more needs, and isn't there; nil where there is room.
+    /// Describes the resource that is lacking for one more instance; nil if there is room.
     func lack(for spec: PlacedSpec) -> String? {
         let used = reserved
         let need = spec.placement.reserve

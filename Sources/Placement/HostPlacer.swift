@@ -28,14 +28,14 @@ import Primitives
 import Workloads
 
 package struct HostPlacer: Sendable {
-    /// What the host knows of itself at this moment.
+    /// The host's current facts about itself.
     package struct Facts: Sendable {
         package var duty = HostStatus.Duty.open
         package var capacity = PlacementSettings.Reserve()
         package var labels: [String: String] = [:]
         package var volumes: Set<String> = []
         package var details = HostStatus.Details()
-        /// It has just begun to listen: it says what it has, and decides nothing yet.
+        /// The host has just begun to listen: it reports its status, but decides nothing yet.
         package var isNewcomer = false
         /// Why it can't run some workloads, whatever room it has.
         package var obstacles: [WorkloadName: String] = [:]
@@ -59,16 +59,16 @@ package struct HostPlacer: Sendable {
             case starting
             case ready
             case completed
-            /// It has ended several times in a row, the last time so.
+            /// The program has ended several times in a row; the text describes the last end.
             case failing(String)
-            /// It was told to end.
+            /// The instance was told to end.
             case ending
         }
 
         package var epoch: UInt64
         package var version: UInt64
         package var standing: Standing
-        /// It is ready, and has yet to show that its version works.
+        /// The instance is ready, and has yet to show that its version works.
         package var isOnTrial = false
         /// Nil for those that are usual with its standing.
         package var signs: InstanceFlags?
@@ -119,7 +119,7 @@ package struct HostPlacer: Sendable {
     var failedVersions: [WorkloadName: UInt64] = [:]
     /// Of workloads whose number of instances this host decides.
     var scalers: [WorkloadName: InstanceScaler] = [:]
-    /// What this host's own instances use.
+    /// The resource usage of this host's instances.
     package var usages: [Slot: InstanceScaler.Usage] = [:]
     /// Slots whose programs aren't started now, since their needs aren't met.
     package internal(set) var held: Set<Slot> = []
@@ -185,7 +185,7 @@ package struct HostPlacer: Sendable {
     /// Believes it again.
     package mutating func readmit(_ host: String) { knowledge.readmit(host) }
 
-    /// One that is older than what is known changes nothing.
+    /// Records a host status, unless a newer one is known.
     package mutating func take(_ other: HostStatus, at now: MonotonicTime) {
         guard other.host == hostStatus.host else { return knowledge.take(other, at: now) }
         if other.begun != hostStatus.begun {
@@ -277,13 +277,13 @@ extension Limits {
     package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
     /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
-    /// What hosts that are known from the disk have to be heard, after this one has begun.
+    /// How long this host waits after its start to hear from the hosts that it knows from the disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
-    /// Whoever hasn't looked for so long was asleep, and not the others.
+    /// After a gap this long, a placer assumes that it was asleep itself, not that the others were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
     /// A host that was asked to take a slot, and doesn't within this time, is passed over.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
-    /// What was asked is said for so long after it was taken, so that all have heard of the claim before.
+    /// A reservation stays for this long after its slot was taken, so that all hosts hear of the assignment first.
     package static let settledAskDuration = MonotonicTime.Duration.seconds(1)
     /// Of two that run the same, the other one goes on for so long after the first is ready.
     package static let doubledDuration = MonotonicTime.Duration.seconds(1)

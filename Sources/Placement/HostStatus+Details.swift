@@ -1,5 +1,5 @@
-// What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. Other hosts go by its
-// pressure, its keys and its copies: none begins with an empty volume while a copy of it exists.
+// The details of a host status, for display and for `mesh`, which locates data by them. Other hosts go by the host's pressure,
+// its keys and its copies: none begins with an empty volume while a copy of it exists.
 
 import Identity
 import Primitives
@@ -19,7 +19,7 @@ extension HostStatus {
         package var copiesVolumes = false
         /// In the order of their slots. Nil on hosts of earlier releases, which answer no queries of other hosts either.
         package var instances: [InstanceStatus]?
-        /// Its part in the lease of each workload with `takeover`.
+        /// The host's part in the lease of each workload with `takeover`.
         package var leases: [WorkloadName: LeaseStatus] = [:]
         package var pressure: HostPressure?
         /// The ports of its gateway. Nil on hosts of earlier releases, which have none and update no images.
@@ -34,7 +34,7 @@ extension HostStatus {
             }
         }
 
-        /// Its copies that hold any of these volumes.
+        /// The host's copies that hold any of these volumes.
         package func copies(of volumes: [String]) -> [VolumeRecord] {
             volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
         }

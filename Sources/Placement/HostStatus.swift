@@ -1,5 +1,4 @@
-// What one host says of itself to all others: what it has, what it runs, and whom it asks to run something. Nobody else
-// writes it.
+// A host's report to all others: its resources, its assignments and its reservations. No other host writes it.
 
 import Identity
 import Primitives
@@ -8,9 +7,9 @@ import Workloads
 package struct HostStatus: Hashable, Sendable {
     package enum Duty: String, Sendable {
         case open
-        /// It keeps what it has, and takes nothing more.
+        /// The host keeps its instances, and takes no new ones.
         case cordoned
-        /// It hands over what it has.
+        /// The host hands its instances over.
         case drained
     }
 
@@ -19,11 +18,11 @@ package struct HostStatus: Hashable, Sendable {
         package enum Standing: UInt64, Sendable {
             case starting = 0
             case ready = 1
-            /// It has run to its end, and is not to be run again.
+            /// The instance has run to its end, and is not to be run again.
             case completed = 2
-            /// It was told to end, and still runs.
+            /// The instance was told to end, and still runs.
             case ending = 3
-            /// It runs until another host has it ready by a newer spec.
+            /// The instance runs until another host has it ready by a newer spec.
             case leaving = 4
         }
 
@@ -32,7 +31,7 @@ package struct HostStatus: Hashable, Sendable {
         /// Of the spec that it runs by.
         package var version: UInt64
         package var standing: Standing
-        /// It is ready, and hasn't run for long enough to show that its version works.
+        /// The instance is ready, and hasn't run for long enough to show that its version works.
         package var isOnTrial = false
         /// Nil for the usual ones.
         var statedSigns: InstanceFlags?
@@ -44,13 +43,13 @@ package struct HostStatus: Hashable, Sendable {
             self.standing = standing
         }
 
-        /// It is ready, or has done its work.
+        /// Whether the instance is ready, or has done its work.
         var isServing: Bool { standing != .starting && standing != .ending }
         /// Whether its version works there.
         var isProved: Bool { isServing && !isOnTrial }
     }
 
-    /// Who is to take a slot.
+    /// A request to a host to take a slot.
     package struct Reservation: Hashable, Sendable {
         package var host: String
         /// That its claim gets. Once a claim has it, or a later one, nobody is asked any more.
@@ -62,9 +61,9 @@ package struct HostStatus: Hashable, Sendable {
         package enum Kind: UInt64, Sendable {
             /// The host lacks something.
             case obstacle = 0
-            /// It was tried there in vain, and given up.
+            /// The workload failed on the host, which gave it up.
             case failed = 1
-            /// It is there, and ends again and again.
+            /// The workload is still on the host, and keeps ending.
             case failing = 2
 
             /// Hosts of earlier versions have nothing but the reason.

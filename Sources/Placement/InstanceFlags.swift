@@ -8,15 +8,15 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
 
     package init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    /// Its program runs, or has run to its end.
+    /// The instance's program runs, or has run to its end.
     package static let started = InstanceFlags(rawValue: 1)
-    /// Its check says so, or it has none and is ready.
+    /// The instance passes its health check, or has none and is ready.
     package static let healthy = InstanceFlags(rawValue: 2)
-    /// Its last run ended with exit code 0.
+    /// The instance's last run ended with exit code 0.
     package static let succeeded = InstanceFlags(rawValue: 4)
-    /// It follows its spec, and didn't end at once.
+    /// The instance follows its spec, and didn't end at once.
     package static let settled = InstanceFlags(rawValue: 8)
-    /// It has ended, which it wasn't to do.
+    /// The instance has ended unexpectedly.
     package static let ended = InstanceFlags(rawValue: 16)
     package static let unhealthy = InstanceFlags(rawValue: 32)
 

@@ -14,7 +14,7 @@ import Primitives
 import Workloads
 
 package struct InstanceScaler: Sendable {
-    /// What one instance uses.
+    /// The resource usage of one instance.
     package struct Usage: Hashable, Sendable {
         /// In thousandths of a processor.
         package var processors: UInt64
@@ -82,7 +82,7 @@ package struct InstanceScaler: Sendable {
     }
 }
 
-/// What all instances use of one thing, against what they are to.
+/// All instances' usage of one resource, compared with the target.
 private struct Measure {
     let wanted: UInt64
     let reason: String

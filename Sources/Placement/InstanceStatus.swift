@@ -1,5 +1,5 @@
-// One instance as its host shows it to `mesh ps` on the others. It has points in time, not spans, so it changes only when
-// the instance does. A program's output is no part of it: that is for holders of an operator's key.
+// An instance as its host shows it to `mesh ps` on the others. It has points in time, not durations, so it changes only when the
+// instance does. A program's output is no part of it: that is for holders of an operator's key.
 
 import Identity
 import Primitives

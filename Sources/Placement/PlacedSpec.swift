@@ -1,4 +1,4 @@
-// What hosts have to know of a spec to decide which of them runs it.
+// The part of a spec that hosts need to decide which of them runs it.
 
 import Identity
 import Primitives

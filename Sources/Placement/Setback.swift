@@ -11,9 +11,9 @@ package struct Setback: Hashable, Sendable {
         case ended(String)
         /// The same, with the last output of its check.
         case unhealthy(String)
-        /// It was typed on this host while another one changed the workload, too.
+        /// The order was typed on this host while another host changed the workload, too.
         case overridden(by: String)
-        /// It holds still, but this host couldn't look for a newer image.
+        /// The order still holds, but this host couldn't look for a newer image.
         case notUpdated(String)
         /// A host has signed it that was removed meanwhile. Only the hosts that had it by then follow it.
         case orphaned

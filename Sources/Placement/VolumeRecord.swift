@@ -1,5 +1,5 @@
-// What a host knows about a volume that lies on it, or about its copy of another host's volumes. It keeps each record in a
-// file, and tells all of them in its status.
+// A host's record of one of its volumes, or of its copy of another host's volumes. The host stores each record in a file, and
+// reports all of them in its status.
 
 import Primitives
 

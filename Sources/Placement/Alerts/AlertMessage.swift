@@ -1,11 +1,11 @@
-// One message for one receiver, as the runner hands it to the process that delivers it, and the outcomes of that.
+// A message for one receiver, as the runner hands it to the process that delivers it, and the delivery's outcomes.
 
 import Primitives
 
 package struct AlertMessage: Hashable, Sendable {
     /// The first word of `mesh` for that process; a hidden subcommand.
     package static let subcommand = "deliver-alert"
-    /// Its variable, which other users can't see as they could an argument.
+    /// The environment variable that carries the message, since other users could see an argument.
     package static let variable = "MESH_ALERT"
 
     package let incident: Incident

@@ -24,7 +24,7 @@ package struct AlertReceiver: Hashable, Sendable {
         self.address = address
     }
 
-    /// It stays when a password changes, so that nothing is told again.
+    /// The id stays the same when a password changes, so that no alert is sent again.
     package var id: String { String(CBOR.texts([form.rawValue, address] + recipients).shortHash, radix: 16) }
 
     /// `HOST` or `HOST:PORT` of the address, without a user or a password.

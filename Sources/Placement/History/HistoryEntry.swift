@@ -1,4 +1,4 @@
-// One event in the history of a host.
+// An event in the history of a host.
 
 import Primitives
 

@@ -1,13 +1,13 @@
-// One host's part in the lease of a service with `takeover`: as a voter, and as the holder while it is the home. Pure.
+// A host's part in the lease of a service with `takeover`: as a voter, and as the holder while it is the home. Pure.
 //
 // Theory of operation
 //
 //   Orders propose a home, and may be stale or contradict each other. The lease alone decides whether a host may write.
 //
 //   The home sends a request each second. It holds the lease for `leaseDuration` from the sending of a request that a majority of
-//   the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the former
-//   holder has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two
-//   hosts never hold the lease together. Each host measures spans on its own clock, and never compares clocks.
+// the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the former holder
+// has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two hosts never
+// hold the lease together. Each host measures durations on its own clock, and never compares clocks.
 //
 //   A voter's promise is on the disk before its answer leaves. It never returns to a lower epoch, so overtaken data stays idle.
 //
@@ -185,7 +185,7 @@ package struct Lease: Sendable {
         requestsAt = now
     }
 
-    /// One step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
+    /// The next step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
     /// two voters would stop the service by its absence.
     private func nextVoters(_ facts: Facts) -> [String] {
         let present = record.voters.hosts
@@ -219,6 +219,6 @@ extension LeaseVoters {
 extension Limits {
     package static let leaseRenewalInterval = MonotonicTime.Duration.seconds(1)
     package static let leaseDuration = MonotonicTime.Duration.milliseconds(4_500)
-    /// Its lead over `leaseDuration` covers clocks of different speeds, and the time that killed programs take to end.
+    /// The margin over `leaseDuration` covers clocks of different speeds, and the time that killed programs take to end.
     package static let leaseWaitDuration = MonotonicTime.Duration.seconds(8)
 }

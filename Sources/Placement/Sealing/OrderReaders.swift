@@ -9,7 +9,7 @@ import Identity
 import Primitives
 import Workloads
 
-/// One of this host's own.
+/// A reader key of this host.
 package struct ReaderKey: Sendable {
     package let certificate: Certificate
     let seal: SealKey
