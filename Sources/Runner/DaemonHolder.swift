@@ -38,7 +38,7 @@ enum DaemonHolder {
                 if ended < 0 { return last & 0x7F == 0 ? last >> 8 & 0xFF : 128 + (last & 0x7F) }
                 if ended == 0 { break }
                 last = status
-                // One that fails at its start leaves nobody behind that is worth to be waited for.
+                // If the command fails at its start, the processes that it leaves aren't worth waiting for.
                 if ended == child, status != 0 { kill(-1, SIGTERM) }
             }
         }

@@ -28,9 +28,9 @@ final class Runner {
         case signals
         case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
-        /// Its end, or what it says.
+        /// A check's end or output.
         case check(CheckName)
-        /// One of several programs, which is to end.
+        /// A single program of a workload that is being ended.
         case ending(ProgramStop)
         /// A sidecar's answer to a new config.
         case reload(Slot)
@@ -288,7 +288,7 @@ final class Runner {
         var spec = entry.spec
         do throws(RunnerFailure) {
             if IdentityPattern.meshOwn.matches(name.workload) {
-                // What mesh itself runs is found beside this program.
+                // The programs of mesh's own workloads are in this executable's directory.
                 let own = try RunnerProgram.ownPath()
                 spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
@@ -337,7 +337,7 @@ final class Runner {
         if case .running? = supervisor.kept[name]?.phase { log("\(name) ended: \(end.text)") }
         recordEnd(end, of: name, said: said)
         carryOut(supervisor.ended(name, end, at: MonotonicTime.current()))
-        // It isn't started again, by the next runner neither.
+        // Record the final end, so that the next runner doesn't restart the instance either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.at(name.number).note(status, of: name.workload)
         }

@@ -36,7 +36,7 @@ struct HostTroubles {
 
     private mutating func room(_ host: String, at now: MonotonicTime) -> [Trouble] {
         var (found, reading) = ([Trouble](), PressureWatch.Reading(of: paths))
-        // It has to be clearly better before it is over.
+        // The trouble ends only once there is clearly more free space.
         let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
         if reading.diskFree < reading.diskReserve + margin {
             let text =

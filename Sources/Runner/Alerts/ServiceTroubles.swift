@@ -56,10 +56,10 @@ struct ServiceTroubles {
             at: now)
     }
 
-    /// One of an instance's several programs has ended, and is started again.
+    /// Notes that one of an instance's several programs has ended, and is started again.
     mutating func programEnded(_ entry: InstanceSupervisor.Kept, _ how: String, at now: MonotonicTime) {
         begin(.restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
-        // Its pauses grow, and the launch runs all the time.
+        // The pauses between the program's restarts grow, while its launch keeps running.
         if let calm = watches[entry.slot.workload]?.calm {
             watches[entry.slot.workload]?.calm = calm + calm / 2
         }
@@ -101,7 +101,7 @@ struct ServiceTroubles {
 }
 
 extension InstanceSupervisor.Kept {
-    /// It waits for its next try, or its last run has failed and no later one has succeeded.
+    /// Whether the instance waits for its next try, or its last run has failed and no later one has succeeded.
     fileprivate var isIll: Bool {
         let hasFailed = lastEnd?.isClean == false
         guard case .idle(let due) = phase else { return spec.schedule.isSet && hasFailed }

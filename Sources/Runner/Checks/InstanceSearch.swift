@@ -68,7 +68,7 @@ struct InstanceSearch {
             return
         }
         defer { close(socket) }
-        // It answers at once, and a connection that is closed before might not be read.
+        // The sidecar answers at once, and a connection that is closed earlier might not be read.
         Poll.wait(for: .input(socket), milliseconds: 100)
     }
 

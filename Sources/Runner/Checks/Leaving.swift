@@ -48,7 +48,7 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSearch {
-    /// What its launcher knows (`LaunchProtocolLevel`); 0 for one of an earlier release, and before it has begun.
+    /// The launcher's `LaunchProtocolLevel`; 0 for a launcher of an earlier release, or one that hasn't started yet.
     fileprivate mutating func speech(of process: pid_t) -> UInt64 {
         guard
             let record = path("launch", of: process).flatMap({

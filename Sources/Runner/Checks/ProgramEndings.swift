@@ -1,4 +1,4 @@
-// One of a workload's programs is ended by its runner, since it doesn't do its work; its launch then starts it again.
+// The runner ends a single unhealthy program of a workload; the launch then restarts it.
 
 import CLinuxShims
 import Glibc
@@ -46,7 +46,7 @@ extension Runner {
     }
 
     func end(_ program: String, of slot: Slot, _ process: pid_t) {
-        // It is being ended already.
+        // Skip a program that is already being ended.
         guard !endings.contains(where: { $0.ending.process == process && $0.ending.program == program }),
             let path = instances.orders(of: process), let spec = supervisor.kept[slot]?.spec,
             let ending = ProgramStop(

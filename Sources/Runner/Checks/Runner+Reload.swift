@@ -20,7 +20,7 @@ extension Runner {
             entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
-        // Its launcher keeps a UDP port for as long as it runs, and the gateway is to have it.
+        // The instance's launcher keeps a UDP port for as long as it runs, and the gateway needs that port.
         if !spec.published.isEmpty,
             running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
         {

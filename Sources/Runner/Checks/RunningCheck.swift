@@ -1,4 +1,4 @@
-// One check under way: a program, or a question, by order of the runner inside a workload.
+// A check in progress: a command or a probe that the runner has started inside a workload.
 
 import CLinuxShims
 import Glibc
@@ -11,7 +11,7 @@ struct RunningCheck {
     /// The workload's launch.
     let process: pid_t
     let connection: Int32
-    /// What it says; read as it comes, since one that finds no room would wait.
+    /// The check's output. It is read as it arrives, since a full pipe would block the check.
     let output: Int32
     private var said: [UInt8] = []
 

@@ -27,7 +27,7 @@ enum RunnerSocket {
     }
 }
 
-/// One who asks. Requests may come in pieces; answers are short beside a socket's buffer.
+/// A client's connection. Requests may come in pieces; answers are short compared with a socket's buffer.
 struct ClientConnection {
     let socket: Int32
     private var incoming: [UInt8] = []

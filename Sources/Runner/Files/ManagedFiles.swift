@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 struct ManagedFiles {
-    /// What is known of one at a runner's start.
+    /// An instance as the runner finds it on the disk at its start.
     struct Known {
         var spec: WorkloadSpec
         var number: UInt32

@@ -1,6 +1,6 @@
 import Glibc
 
-/// What failed, with its value, and what to do.
+/// An error of the runner: what failed, with which value, and what to do.
 struct RunnerFailure: Error, CustomStringConvertible {
     let what: String
     let fix: String

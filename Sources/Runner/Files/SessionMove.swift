@@ -1,5 +1,5 @@
-// What runs in the login session's runtime directory when the first runner begins, which has another one: both are to
-// meet, and to have one node.
+// Links the workloads in the login session's runtime directory into that of the first runner, so that the workloads of both find
+// each other and share one node.
 //
 // Theory of operation
 //

@@ -36,7 +36,7 @@ struct VolumeUses {
     func times(of volumes: Set<String>, inUse: Set<String>) -> [String: UInt64] {
         var times: [String: UInt64] = [:]
         for volume in volumes {
-            // One that was filled by hand since has changed its directory.
+            // A volume that was filled by hand since then has a later change time on its directory.
             let changed = inUse.contains(volume) ? nil : FileFacts.changeTime(directory(of: volume))
             times[volume] = [noted[volume], changed].compactMap { $0 }.max()
         }

@@ -11,7 +11,7 @@ struct Launch {
     let files: ManagedFiles
     /// mesh-launch itself.
     let program: String
-    /// What the runner found in its own environment, and the launch is to have.
+    /// The variables that the launch inherits from the runner.
     let environment: [String]
     /// The runner's lock, which the launch holds until its record is written.
     let lock: Int32

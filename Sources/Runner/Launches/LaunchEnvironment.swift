@@ -1,5 +1,5 @@
-// What launches have of their runner's environment: by which mesh's directories are found, and who its user is. All else
-// comes with each spec, so that nothing depends on who happened to start the runner.
+// The variables that launches inherit from the runner: those that locate mesh's directories and name the user. All others come
+// with each spec, so that nothing depends on who happened to start the runner.
 
 import CLinuxShims
 import Glibc

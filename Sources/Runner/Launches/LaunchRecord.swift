@@ -14,7 +14,7 @@ import SystemIO
 
 struct LaunchRecord: Equatable {
     let process: pid_t
-    /// Its start in clock ticks since the boot, with that one's id.
+    /// The process's start time in clock ticks since the boot, with the boot id.
     let begun: String
 
     /// Nil where there is no such process.

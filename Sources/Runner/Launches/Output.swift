@@ -18,7 +18,7 @@ enum Output {
         return Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
     }
 
-    /// What was said last, which may be why a program has ended: by itself, or by its mesh-launch.
+    /// The last output of the program or of its mesh-launch, which may explain why the program ended.
     static func lastOutput(of name: WorkloadName, _ files: ManagedFiles) -> String {
         // Each of several instances writes to the first log that was free. That of an ended one closes with mesh's line.
         let directory = files.paths.outputDirectory(name)

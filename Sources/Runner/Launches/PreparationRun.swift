@@ -1,4 +1,4 @@
-// What a spec wants done before mesh-launch begins: directories, programs that run to their end, limits.
+// Runs a spec's preparation before mesh-launch begins: directories, programs that run to their end, limits.
 
 import CLinuxShims
 import Glibc
@@ -23,7 +23,7 @@ struct PreparationRun {
         for limit in preparation.limits {
             var value = rlimit(rlim_cur: rlim_t(limit.soft), rlim_max: rlim_t(limit.hard))
             guard setrlimit(__rlimit_resource_t(limit.resource), &value) < 0 else { continue }
-            // What only root could raise is had as far as it goes.
+            // If only root could raise the limit that far, use the highest value allowed.
             var old = rlimit()
             getrlimit(__rlimit_resource_t(limit.resource), &old)
             value.rlim_cur = min(value.rlim_cur, old.rlim_max)

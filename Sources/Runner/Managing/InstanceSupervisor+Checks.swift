@@ -1,11 +1,11 @@
-// What is asked of a program that runs, and what its answers amount to: for a workload as a whole, and for each of several
-// programs that has checks of its own.
+// The checks of a running instance and the evaluation of their results: for the whole workload, and for each of its programs that
+// has its own checks.
 
 import Primitives
 import Workloads
 
 extension InstanceSupervisor {
-    /// What is asked of a program that runs.
+    /// A kind of check on a running program.
     package enum Question: Hashable, Sendable {
         case health
         case readiness
@@ -31,7 +31,7 @@ extension InstanceSupervisor {
 }
 
 extension WorkloadSpec {
-    /// What is to be asked of it, in this order.
+    /// The checks to run, in order.
     var questions: [(question: InstanceSupervisor.Question, check: HealthCheck)] {
         var found: [(InstanceSupervisor.Question, HealthCheck?)] = [
             (.health, health), (.readiness, readiness?.check),

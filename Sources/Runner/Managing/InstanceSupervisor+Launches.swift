@@ -74,7 +74,7 @@ extension InstanceSupervisor {
         var signs: InstanceFlags = isClean ? [.started, .settled] : .ended
         if case .exited(code: 0, _)? = entry.lastEnd { signs.insert(.succeeded) }
         if entry.spec.schedule.isSet {
-            // It waits for its time, which is all that it is to do.
+            // A workload that waits for its scheduled time counts as ready.
             signs.formUnion(.ready)
             launch.standing = .ready
         } else {

@@ -72,7 +72,7 @@ package struct InstanceSupervisor: Sendable {
         /// Of the process that runs.
         package fileprivate(set) var watches: [Question: HealthWatch] = [:]
         package fileprivate(set) var isForgotten = false
-        /// It has a schedule, and runs once more without waiting for it.
+        /// The instance has a schedule, and runs once more without waiting for it.
         var runsAgain = false
         /// Why the runner has ended it by itself; nil where it hasn't.
         var endsUnhealthy: String?
@@ -252,7 +252,7 @@ package struct InstanceSupervisor: Sendable {
         return isOver ? [.remove(name)] : []
     }
 
-    /// What a check has found. One of an earlier process counts for nothing.
+    /// Records a check's result. A result for an earlier process is ignored.
     package mutating func checked(
         _ name: Slot, process: Int32, of question: Question = .health, _ answer: HealthWatch.Answer,
         at now: MonotonicTime
@@ -284,7 +284,7 @@ package struct InstanceSupervisor: Sendable {
 
     // MARK: Time
 
-    /// What is due. Whoever takes an order to start says `started` or `ended` before asking again.
+    /// The orders that are due. After an order to start, the caller must call `started` or `ended` before asking again.
     package mutating func orders(at now: MonotonicTime) -> [Order] {
         var orders: [Order] = []
         for name in kept.keys.sorted() {

@@ -6,7 +6,7 @@ package enum ProcessEnd: Hashable, Sendable {
     /// `said`: the last line that it wrote, where it may say why.
     case exited(code: Int32, said: String)
     case killed(signal: Int32)
-    /// It ended while no runner was there to see it.
+    /// The launch ended while no runner was there to see it.
     case unseen
     case notStarted(String)
     /// The runner has ended it, since it didn't do its work.

@@ -105,7 +105,7 @@ extension InstanceSupervisor {
 }
 
 extension InstanceSupervisor.Kept {
-    /// It runs beside others, as a predecessor or since its time came while they ran, and goes with its end.
+    /// Whether the instance runs beside others, as a predecessor or an overlapping scheduled run. It is removed when it ends.
     package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
     var startsAtOnce: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }

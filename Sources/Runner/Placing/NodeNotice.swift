@@ -1,4 +1,4 @@
-// What this host's node is told of its labels: the zone, which it passes on to the host's sidecars.
+// Tells this host's node the zone from the host's labels. The node passes it on to the sidecars.
 
 import Glibc
 import Primitives

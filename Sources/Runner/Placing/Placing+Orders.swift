@@ -201,7 +201,7 @@ extension Placing {
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.take(placed, isNew: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
-            // Its volumes may have just been moved here.
+            // The workload's volumes may have just been moved here.
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)
             if !IdentityPattern.meshOwn.matches(spec.workload),
@@ -237,7 +237,7 @@ extension Placing {
         work.placement = spec.placement
         work.needs = spec.needs
         if isStopped || isReplaced(spec) { work.placement.count = .number(0) }
-        // Its next run begins where the last one did.
+        // A scheduled workload's next run begins where the last one did.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
             // With no other host to choose, a file for several hosts runs as it is. Only the labels that it has count.

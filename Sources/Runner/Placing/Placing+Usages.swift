@@ -1,4 +1,4 @@
-// What a host's heartbeat says of its instances, where their number goes by their work. Hosts of earlier versions pass over it.
+// The usage of autoscaled instances, as a host's heartbeat carries it. Hosts of earlier versions ignore it.
 
 import Placement
 import Primitives

@@ -1,4 +1,4 @@
-// One placer, with the orders that it follows and the facts of this host.
+// A placer, with the orders that it follows and the facts of this host.
 //
 // Theory of operation
 //

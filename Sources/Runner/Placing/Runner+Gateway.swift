@@ -16,7 +16,7 @@ struct GatewayWatch {
     var ending: Set<WorkloadName> = []
     /// When its ports are looked at again; nil while all are open.
     var nextCheckAt: MonotonicTime?
-    /// Its version and its launch, and since when they are these.
+    /// The gateway's last seen version and launch, and when they last changed.
     fileprivate var seen: (version: UInt64?, process: Int32?)?
     fileprivate var seenAt = MonotonicTime(nanoseconds: 0)
 }
@@ -34,7 +34,7 @@ extension Runner {
             gateway.isOutdated = true
             gateway.ending = names
         }
-        // One that is starting can't be reloaded yet.
+        // A gateway that is starting can't be reloaded yet.
         if case .running(let process, _)? = supervisor.kept[Slot(.gateway)]?.phase,
             supervisor.begun[process] == nil,
             placings.contains(where: { !$0.publishing.isEmpty })

@@ -78,7 +78,7 @@ extension Runner {
         }
     }
 
-    /// It starts again once it has a lease, whatever its `restart` says.
+    /// Stops the instance. It starts again once it has a lease, whatever its `restart` says.
     private func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("\(slot) is stopped: \(reason)")

@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 struct StoreRelay {
-    /// What a reply on the reading connection is about, in the order of the requests.
+    /// The subject of a reply on the reading connection, in the order of the requests.
     private enum Expected {
         case nothing
         case value(key: [UInt8])

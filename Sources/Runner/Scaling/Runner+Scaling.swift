@@ -22,7 +22,7 @@ extension Runner {
         scaling.next = now + Limits.usageDuration
         var seen: Set<Slot> = []
         for entry in entries {
-            // What a program does before it is ready says nothing of its work.
+            // A program's usage before it is ready says nothing about its load.
             guard case .running(let process, _) = entry.phase, entry.isReady, supervisor.begun[process] != nil
             else {
                 continue

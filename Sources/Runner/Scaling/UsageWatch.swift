@@ -1,4 +1,4 @@
-// What instances use on average, by what they had used at several moments. Pure.
+// The average resource usage of instances, computed from samples. Pure.
 
 import Placement
 import Primitives

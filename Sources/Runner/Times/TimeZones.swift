@@ -1,4 +1,4 @@
-// What the clocks of a time zone say, by the C library and the files of /usr/share/zoneinfo.
+// The UTC offsets of time zones, from the C library and the files of /usr/share/zoneinfo.
 
 import CLinuxShims
 import Glibc
