@@ -1,5 +1,4 @@
-// What a file of another tool wants to run, in the terms of a spec. Pure: what a reader has to know of the host is an
-// argument.
+// A program from another tool's file, in the terms of a spec. Pure: readers get the host's facts as an argument.
 
 import Identity
 import Primitives
@@ -19,7 +18,7 @@ package struct PlannedProgram: Hashable, Sendable {
     package var preparation = Preparation()
     /// Keys of mesh's own config with their values, in the order in which they stand.
     package var settings: [Setting] = []
-    /// What can't be had as it is written.
+    /// Notes on the lines that can't be followed as written.
     package var notes: [FileNote] = []
 
     package init(name: String, command: [String]) {
@@ -38,7 +37,7 @@ package struct PlannedProgram: Hashable, Sendable {
             self.line = line
         }
 
-        /// What holds where a file says nothing else: programs that shared a host go on reaching each other.
+        /// The default settings: programs that shared a host go on reaching each other.
         static func open(beside others: [Setting]) -> [Setting] {
             [("serves", "any"), ("accepts", "*")].filter { setting in !others.contains { $0.key == setting.0 }
             }
@@ -66,7 +65,7 @@ package struct FileNote: Error, Hashable, Sendable {
     }
 }
 
-/// What readers ask of the host.
+/// The facts about the host that readers need.
 package struct HostFacts {
     package var hostName: String
     package var userName: String
@@ -74,7 +73,7 @@ package struct HostFacts {
     package var home: String
     /// The content of a file, a text in UTF-8; nil where it can't be read.
     package var read: (String) -> [UInt8]?
-    /// What lies in a directory.
+    /// Lists a directory.
     package var list: (String) -> [String]
 
     package init(

@@ -1,14 +1,13 @@
-// What becomes of each key of the compose specification. The table of these drives the reader, `mesh plan` and
-// docs/COMPOSE.md.
+// How mesh handles each key of the compose specification. The table of these drives the reader, `mesh plan` and docs/COMPOSE.md.
 
 package struct ComposeKey: Sendable {
-    /// What becomes of a key, unless its value says otherwise.
+    /// How a key is handled, unless its value says otherwise.
     package enum Fate: Hashable, Sendable {
         case asWritten
         /// Done in another way, which is said.
         case otherwise(String)
         case withoutEffect(Idleness)
-        /// One of mesh's own settings that has no effect as it is written. `mesh check` fails for it.
+        /// A setting of mesh's own that has no effect as it is written. `mesh check` fails for it.
         case ignored(String, fix: String)
         case refused(String, fix: String)
     }
@@ -35,7 +34,7 @@ package struct ComposeKey: Sendable {
         }
     }
 
-    /// What may stand below a key.
+    /// The content allowed below a key.
     package indirect enum Content: Sendable {
         /// Nothing that has a row of its own.
         case value
@@ -67,7 +66,7 @@ package struct ComposeKey: Sendable {
     }
 }
 
-/// What becomes of one place of a file.
+/// How one key at one line of a file is handled.
 package struct ComposeFinding: Hashable, Sendable {
     package let file: String
     package let line: Int

@@ -166,7 +166,7 @@ enum ComposeMerge {
         return found
     }
 
-    /// What an entry is for; nil where each stands for itself.
+    /// The key by which duplicate entries are recognized; nil if each entry is distinct.
     private static func subject(_ item: ComposeValue, _ key: String) -> String? {
         switch key {
         case "volumes", "devices": return item["target"]?.text ?? item.text.map(target)

@@ -1,4 +1,4 @@
-// Who is called what in a project, and who may call whom: services that share a network.
+// The names of a project's services, and which services may call each other: those that share a network.
 
 import Identity
 import Primitives
@@ -9,11 +9,11 @@ struct ComposeNames {
     final class Member {
         let call: WorkloadConfiguration.Call
         let accept: WorkloadConfiguration.Accept
-        /// Its name in the file, in lower case.
+        /// The service's name in the file, in lower case.
         let key: String
         /// That name, where it isn't its workload's: this is known in any letter case, and with _ for -.
         let ownName: KnownName?
-        /// Its `container_name` and `hostname`, which have no network, and its aliases.
+        /// The service's `container_name` and `hostname`, which have no network, and its aliases.
         let others: [(name: KnownName, network: String?)]
 
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {

@@ -94,7 +94,7 @@ extension ComposePlan {
             throw ConfigurationError(
                 "\(owner.service) runs no image", fix: "call it by its name in place of localhost")
         }
-        // Its guests count on the tunnel, and their traffic would silently pass it by.
+        // Services that share the owner's network rely on its tunnel, and their traffic would silently bypass it.
         guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
             !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
         else {

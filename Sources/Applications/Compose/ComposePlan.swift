@@ -11,9 +11,9 @@ package struct ComposePlan {
     package internal(set) var workloads: [ComposeWorkload] = []
     /// In the order of the files.
     package internal(set) var findings: [ComposeFinding] = []
-    /// What somebody may want to know, and needn't do anything about.
+    /// Notes for the user that need no action.
     package private(set) var offers: [FileNote] = []
-    /// What does the same as the labels of Traefik; empty where there are none.
+    /// A Caddyfile that does the same as the labels of Traefik; empty where there are none.
     package private(set) var caddyfile = ""
 
     package init(_ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHost)
@@ -99,7 +99,7 @@ package struct ComposePlan {
                 : "add services: {NAME: {image: …}}")
     }
 
-    /// Who is awaited to its end can't be started again after each.
+    /// A service whose completion others wait for can't be restarted after every exit.
     private mutating func softenEnds() {
         let positions = Dictionary(zip(workloads.map(\.configuration.workload), 0...)) { first, _ in first }
         for need in workloads.flatMap(\.configuration.needs) where need.condition == .completed {
@@ -117,7 +117,7 @@ package struct ComposePlan {
 }
 
 extension ComposeInspection {
-    /// What a reader says of a key stands in place of what holds for it usually.
+    /// Adds a reader's findings, which replace the table's default findings for the same keys.
     mutating func add(_ told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
         drop { !$0.isRefusal && keys.contains($0.key) }

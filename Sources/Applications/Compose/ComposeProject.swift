@@ -4,11 +4,11 @@ import Primitives
 import Workloads
 
 package struct ComposeProject: Sendable {
-    /// What a reader of a project gets from outside.
+    /// The external inputs of a project's reader.
     package struct ReaderContext {
         /// Of the shell and of `.env`; the former stand before the latter.
         package var variables: [String: String]
-        /// What `.env` names and nobody has set.
+        /// Variables that `.env` refers to and that aren't set.
         package var missing: [FileNote] = []
         /// Chosen profiles; `*` is every one.
         package var profiles: Set<String>
@@ -61,7 +61,7 @@ package struct ComposeProject: Sendable {
         loader.writtenName = named
         loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProject.normalized(named)
         let (root, steps) = try ComposeSteps.expanded(try loader.joined(trees))
-        // One that can't be read would leave its service without any, and started.
+        // An unreadable `profiles` would leave its service without profiles, and so start it.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")
         }
@@ -209,7 +209,7 @@ private struct Loader {
                     "the variable \(name) isn't set, and has no default",
                     fix: "write \(name)=… into .env beside the file, or $$ for a plain $")
             }
-            // What a variable holds is a text, however it looks.
+            // A variable's value is a text, however it looks.
             return value.with(.text(expanded, isPlain: isPlain && expanded == text))
         case .list(let items):
             var found: [ComposeValue] = []
@@ -286,7 +286,7 @@ private struct Loader {
             throw order.note("there is no service \"\(base)\" in \(path)", fix: "name one that is there")
         }
         let whole = try extended(found, in: other, beside: earlier, way: way + [step])
-        // What it extended is done with.
+        // `extends` is resolved now, so drop the key.
         let own = service.value.setting("extends", to: nil)
         return try ComposeMerge.merged(ComposeMerge.settled(whole), own, at: ["services", service.key])
     }

@@ -1,4 +1,4 @@
-// What lies in a service's tree: volumes, directories in memory, secrets and configs; and how its image is built.
+// A service's mounts: volumes, directories in memory, secrets and configs; and how its image is built.
 
 import Identity
 import Primitives
@@ -100,7 +100,7 @@ extension ComposeService {
         ComposeWorkload.ImageVolume(owner: configuration.workload, target: target).name
     }
 
-    /// One of those below `volumes:`.
+    /// Resolves a volume that the top-level `volumes:` declares.
     private func named(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
         guard let entry = project.root["volumes"]?.entry(named: name) else {
             throw item.note(
@@ -278,7 +278,7 @@ extension ComposeService {
                 workload.grantedPaths.append(file)
                 continue
             }
-            // It becomes a path.
+            // The name becomes a path.
             let volume = try item.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.volumeName(
                     "\(section).\(name)" + (hasOwner ? ".\(configuration.workload.name)" : ""))

@@ -57,7 +57,7 @@ extension ComposeService {
             guard let site = try? Site(fields: route.hosts.map { ("name", $0) } + fields) else { continue }
             let names = site.names.map { $0.hasPrefix("*") ? "\"\($0)\"" : $0 }.joined(separator: ", ")
             let rest = fields.map { ", \($0): \($1.contains(",") ? "\"\($1)\"" : $1)" }.joined()
-            // It is refused as it stands, so that nobody opens the site by pasting the line.
+            // The placeholder is refused as it stands, so that nobody opens the site by pasting the line.
             let password = route.guards.isEmpty ? "" : ", password: USER-AND-PASSWORD"
             let text = "{name: \(site.names.count == 1 ? names : "[\(names)]")\(rest)\(password)}"
             if !entries.contains(text) { entries.append(text) }

@@ -48,7 +48,7 @@ package struct ComposeService {
         attempt(entry) { (service) throws(FileNote) in try service.readNetworks() }
         for row in ComposeKey.service {
             guard let reader = row.read, let found = value.entry(named: row.name) else { continue }
-            // Its own keys come last.
+            // mesh's own keys come last.
             if row.name == "x-mesh" { continue }
             attempt(found) { (service) throws(FileNote) in try reader(&service, found.value) }
         }
@@ -89,7 +89,7 @@ package struct ComposeService {
         }
     }
 
-    /// What becomes of the key that is being read.
+    /// Records how the current key is handled.
     ///
     /// - Parameter line: where that isn't the key's.
     mutating func tell(_ fate: ComposeKey.Fate, at line: Int? = nil) {

@@ -3,7 +3,7 @@
 extension ComposeKey {
     package static let service: [ComposeKey] = program + files + network + life + place + rights + idle
 
-    /// What runs, and with what.
+    /// Keys for the program and its environment.
     private static let program: [ComposeKey] = [
         ComposeKey("image", read: { (service, value) throws(FileNote) in try service.readImage(value) }),
         ComposeKey(
@@ -71,7 +71,7 @@ extension ComposeKey {
 
     private static let mount = [ComposeKey("source"), ComposeKey("target")]
 
-    /// What lies in its tree.
+    /// Keys for the service's files.
     private static let files: [ComposeKey] = [
         ComposeKey(
             "volumes", .asWritten, "a directory of the host's that is missing is made, but no file",
@@ -266,7 +266,7 @@ extension ComposeKey {
         ComposeKey($0)
     }
 
-    /// What it may do.
+    /// Keys for the service's privileges.
     private static let rights: [ComposeKey] = [
         ComposeKey(
             "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` says so",
@@ -324,7 +324,7 @@ extension ComposeKey {
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
     ]
 
-    /// What says nothing here.
+    /// Keys that have no effect in mesh.
     private static let idle: [ComposeKey] =
         [
             ComposeKey(

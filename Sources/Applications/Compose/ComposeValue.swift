@@ -178,7 +178,7 @@ package final class ComposeValue: Sendable {
         entries.count == 1 && !known.contains(entries[0].key)
     }
 
-    /// What it is, and its value where that is short, for a message.
+    /// Describes the value for a message: its kind, and its content if that is short.
     var spelling: String {
         switch content {
         case .null: "nothing"
@@ -202,7 +202,7 @@ package final class ComposeValue: Sendable {
         return text
     }
 
-    /// One text or a list of them.
+    /// Reads one text or a list of them.
     ///
     /// - Parameter joint: as `entry` has it.
     func strings(_ key: String, joint: String? = nil) throws(FileNote) -> [String] {

@@ -1,4 +1,4 @@
-// What a service of a compose file becomes: a workload, and what has to be there before it can start.
+// The workload made from a compose service, and the prerequisites of its start.
 
 import Identity
 import Primitives
@@ -10,7 +10,7 @@ package struct ComposeWorkload: Sendable {
         case whenMissing
         case always
         case never
-        /// It is built, whether or not there is one.
+        /// The image is built even if it exists.
         case builds
     }
 
@@ -19,7 +19,7 @@ package struct ComposeWorkload: Sendable {
     package struct ManagedFile: Hashable, Sendable {
         package enum Content: Hashable, Sendable {
             case text(String)
-            /// What lies at this path.
+            /// The content of the file at this path.
             case copy(String)
             /// All that this command prints.
             case output(SecretCommand)
@@ -90,7 +90,7 @@ package struct ComposeWorkload: Sendable {
     package var pulling = Pulling.whenMissing
     /// Images that are fetched again at each apply, where they came from a registry.
     package var followedImages: [String] = []
-    /// Its health isn't to be asked for, not even by what its image says.
+    /// Health checks are disabled, including the image's own.
     package var isUnchecked = false
     /// Services that share its network, itself first: one for each of its programs. Empty where none does.
     package var members: [ComposeWorkload] = []
@@ -133,7 +133,7 @@ package struct ComposeBuild: Hashable, Sendable {
     }
 }
 
-/// What a project's services ask of the host.
+/// The host's facilities that a project's services need.
 package struct ComposeHost {
     /// A port of the host for one that the program listens on, which stays the same from then on.
     package var freePort: (WorkloadName, Publication, ClosedRange<UInt16>) -> UInt16?

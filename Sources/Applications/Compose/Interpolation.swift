@@ -97,7 +97,7 @@ struct Interpolation {
         return last
     }
 
-    /// What stands between the braces: `NAME`, and one of `:-`, `-`, `:?`, `?`, `:+` and `+` with a text. Nil for anything
+    /// Expands the text between the braces: `NAME`, and one of `:-`, `-`, `:?`, `?`, `:+` and `+` with a text. Nil for anything
     /// else.
     private func braced(_ bytes: ArraySlice<UInt8>, _ depth: Int) throws(ConfigurationError) -> [UInt8]? {
         let name = Interpolation.name(bytes)

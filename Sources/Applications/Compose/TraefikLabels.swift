@@ -4,7 +4,7 @@ import Identity
 import Workloads
 
 struct TraefikLabels {
-    /// One router, with the service that it leads to.
+    /// A router, with the service that it leads to.
     struct Route: Hashable {
         var hosts: [String]
         var path: String?

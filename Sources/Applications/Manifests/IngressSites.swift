@@ -81,7 +81,7 @@ struct IngressSites {
 
     private static func isGuard(_ annotation: String) -> Bool {
         let name = annotation.split(separator: "/").last ?? ""
-        // One that is meant for mesh and misspelt may be a guard, too.
+        // A misspelt annotation for mesh may be a guard, too.
         return guards.contains { name.firstRange(of: $0) != nil }
             || ["mesh/", "x-mesh"].contains(where: annotation.lowercased().hasPrefix)
     }

@@ -1,8 +1,7 @@
-// What becomes of each field of a Kubernetes manifest. The table of these drives the reader, `mesh plan` and
-// docs/MANIFESTS.md.
+// How mesh handles each field of a Kubernetes manifest. The table of these drives the reader, `mesh plan` and docs/MANIFESTS.md.
 
 package struct ManifestField: Sendable {
-    /// What may stand below a field.
+    /// The content allowed below a field.
     package indirect enum Content: Sendable {
         /// Nothing that has a row of its own.
         case value
@@ -22,7 +21,7 @@ package struct ManifestField: Sendable {
     package typealias Reader = @Sendable (inout PodReader, ComposeValue) throws(FileNote) -> Void
 
     package let name: String
-    /// What becomes of it, unless its value says otherwise.
+    /// How the field is handled, unless its value says otherwise.
     package let fate: ComposeKey.Fate
     /// How it is done, where that needs a word.
     package let explanation: String
@@ -50,7 +49,7 @@ package struct ManifestField: Sendable {
 // MARK: - Fields that aren't there
 
 extension ManifestField {
-    /// What to say of a field that has no row.
+    /// The verdict on a field that has no row.
     ///
     /// - Parameter whole: all fields of the object, to find where it belongs.
     static func unknown(

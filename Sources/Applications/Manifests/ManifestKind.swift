@@ -31,7 +31,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
 
     enum Reading: Equatable {
         case current
-        /// One whose fields are the same.
+        /// An earlier API version with the same fields.
         case earlier(current: String)
         case unknown(current: String)
     }
@@ -76,7 +76,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
     /// Kinds of widespread operators, without which the programs run all the same.
     package static let watching: [String] = ["ServiceMonitor", "PodMonitor", "PrometheusRule", "Probe"]
 
-    /// What becomes of an object of another kind.
+    /// How an object of any other kind is handled.
     static func fate(of kind: String, _ version: String) -> ComposeKey.Fate {
         let isOwn = !version.contains(".") || version.contains(".k8s.io/")
         if isOwn, idle.contains(kind) { return .withoutEffect(.notes) }

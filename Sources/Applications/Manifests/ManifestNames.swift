@@ -32,7 +32,7 @@ struct ManifestNames {
         self.callees = callees
         self.objects = objects
         for service in objects.all(.service) {
-            // It has no Pods.
+            // An ExternalName Service has no Pods.
             if service.spec?["type"]?.text == "ExternalName" { continue }
             attempt(service) { (names) throws(FileNote) in try names.add(service) }
         }
@@ -168,7 +168,7 @@ struct ManifestNames {
 
     // MARK: Names
 
-    /// What a workload of this namespace calls others.
+    /// The names by which a workload of this namespace calls others.
     func known(in namespace: String) -> [KnownName] {
         var names: [KnownName] = []
         func add(_ name: String, of service: ManifestObject, _ target: KnownName.Target) {
@@ -215,7 +215,7 @@ struct ManifestNames {
         return names
     }
 
-    /// What questions for `_http._tcp.web` are answered with: a Service's ports by their names.
+    /// The answers to SRV queries such as `_http._tcp.web`: a Service's named ports.
     private static func services(_ route: Route, in namespace: String) -> [KnownName] {
         let service = route.service
         let whole = "\(service.name).\(service.namespace).svc.cluster.local"

@@ -1,4 +1,4 @@
-// One object of a manifest: its kind, name and labels, before anything is made of it.
+// An object of a manifest: its kind, name and labels, before any conversion.
 
 import Primitives
 
@@ -15,7 +15,7 @@ package struct ManifestObject: Sendable {
     package var line: Int { value["kind"]?.line ?? value.line }
     var spec: ComposeValue? { value["spec"] }
 
-    /// What a Job says, or a CronJob of its Jobs.
+    /// The spec of a Job, or of a CronJob's job template.
     var jobSpec: ComposeValue? { kind == .cronJob ? spec?["jobTemplate"]?["spec"] : spec }
 
     /// The Pod that it makes: its metadata and spec.

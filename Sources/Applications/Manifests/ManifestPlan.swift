@@ -10,10 +10,10 @@ package struct ManifestPlan {
     package private(set) var workloads: [ComposeWorkload] = []
     /// In the order of the files.
     package private(set) var findings: [ComposeFinding] = []
-    /// What does the same as the rules of an Ingress; empty where there are none.
+    /// A Caddyfile that does the same as the rules of an Ingress; empty where there are none.
     package private(set) var caddyfile = ""
 
-    /// What volumes of the workloads consist of.
+    /// The files that make up the workloads' volumes.
     package private(set) var files: [ManifestFile] = []
 
     /// A port of the host for one that the program listens on, which stays the same from then on.
@@ -34,7 +34,7 @@ package struct ManifestPlan {
         for object in objects.all where !object.kind.isWorkload { look(at: object) }
         for object in objects.all where object.kind.isWorkload { add(object) }
         let instances = ManifestInstances(&workloads, callees, objects)
-        // What is said of a value stands in place of what holds for its field.
+        // A finding about a value replaces the default finding for its field.
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings
@@ -234,7 +234,7 @@ package struct ManifestPlan {
 
     // MARK: Pages
 
-    /// What an Ingress leads to, as Caddy has it.
+    /// Translates the routes of each Ingress for Caddy.
     private mutating func addRoutes() {
         var proxy = TraefikLabels()
         for object in objects.all(.ingress) {

@@ -80,7 +80,7 @@ extension NetworkPolicies {
 }
 
 extension IPNetwork {
-    /// What is left of it outside of another one: the other halves on the way there.
+    /// The network minus `hole`: the sibling half at each prefix length down to the hole.
     func without(_ hole: IPNetwork) -> [IPNetwork] {
         guard hole.address.isIPv4 == address.isIPv4 else { return [self] }
         if hole.length <= length { return hole.contains(start) ? [] : [self] }
@@ -91,7 +91,7 @@ extension IPNetwork {
         }
     }
 
-    /// What both hold.
+    /// The intersection of the two networks.
     func shared(with other: IPNetwork) -> IPNetwork? {
         guard other.address.isIPv4 == address.isIPv4 else { return nil }
         let (wide, narrow) = length <= other.length ? (self, other) : (other, self)

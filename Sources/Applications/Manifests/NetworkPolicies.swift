@@ -21,7 +21,7 @@ struct PolicyMember {
     /// Ports that a Service leads to another one of the program's.
     var targets: [ServicePort: UInt16] = [:]
 
-    /// What callers may dial, as far as the files tell.
+    /// The ports that callers may dial, as far as the files tell.
     var dialled: Set<ServicePort> { Set(ports.map(\.port)).union(targets.keys) }
 
     func own(_ port: ServicePort) -> ServicePort {
@@ -81,7 +81,7 @@ struct NetworkPolicies {
 
     // MARK: Callers
 
-    /// Who may call `member`, and, where a policy says so, which ports there are at all.
+    /// The callers that `member` accepts, and the ports that it serves if a policy limits them.
     func accepts(
         _ member: PolicyMember, among others: [PolicyMember]
     ) -> (accepts: [WorkloadConfiguration.Accept], serves: [ServicePort]) {

@@ -29,7 +29,7 @@ extension PodReader {
             program.needs = needs
             program.isHelper = item["restartPolicy"]?.text == "Always"
             program.restart = program.isHelper ? .always : policy == "Never" ? .never : .onFailure
-            // It has ended when the others begin.
+            // An ordinary init container has ended when the others begin.
             if !program.isHelper { containerLimits.removeLast() }
             firstPrograms.append(program)
         }
@@ -71,7 +71,7 @@ extension PodReader {
         return program
     }
 
-    /// What a container says of the Pod as a whole.
+    /// Merges a container's results that concern the whole Pod.
     private mutating func takeOver(_ reader: PodReader) {
         findings += reader.findings
         files = reader.files

@@ -1,4 +1,4 @@
-// What lies in a program's files: directories of the host's, volumes that mesh keeps, ConfigMaps and Secrets.
+// A program's mounts: directories of the host's, volumes that mesh keeps, ConfigMaps and Secrets.
 
 import Primitives
 import Workloads
@@ -9,16 +9,16 @@ enum PodVolume: Hashable {
     case memory(UInt64)
     /// A directory that several containers share, or that lies on the disk.
     case shared(String, UInt64)
-    /// One that mesh keeps for the namespace.
+    /// A named volume that mesh keeps for the namespace.
     case kept(String)
     case host(path: String, isMade: Bool)
     /// Files of the manifests' own, in a directory that is called so.
     case files([PodFile], name: String)
-    /// It was refused already.
+    /// The volume was refused already.
     case none
 }
 
-/// What a manifest holds itself, on its way to a volume.
+/// A file whose content is in a manifest, to be written to a volume.
 package struct ManifestFile: Hashable, Sendable {
     package let namespace: String
     /// The volume's name; with a path behind it where that is a directory: `configmap-settings.1f3a/web.conf`.
@@ -240,12 +240,12 @@ extension PodReader {
             let isReadOnly = try item["readOnly"]?.flag("readOnly") ?? false
             guard let source = try source(volume, part, item) else { continue }
             configuration.image.volumes.removeAll { $0.target == target }
-            // What lies in memory would stay empty.
+            // A read-only volume in memory would stay empty.
             let isMemory = if case .memory = source.0 { true } else { false }
             var mounted = Volume(
                 source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly))
             if case .shared(let name, _) = volume {
-                // Whoever names the same part of it has the same files.
+                // Containers that mount the same part of the volume share its files.
                 mounted.sharing = try self.name(part.isEmpty ? name : "\(name)/\(part)", item)
                 mounted.isReadOnly = isReadOnly
             }
@@ -282,7 +282,7 @@ extension PodReader {
         }
     }
 
-    /// What the manifests hold themselves becomes a volume of one file or of several.
+    /// Makes a volume of one or more files whose content is in the manifests.
     private mutating func keep(
         _ files: [PodFile], _ name: String, _ part: String, _ item: ComposeValue
     ) throws(FileNote) -> Volume.Source {
@@ -323,7 +323,7 @@ extension PodReader {
 // MARK: - Data
 
 enum ManifestData {
-    /// What a ConfigMap or Secret holds, by its keys.
+    /// The data of a ConfigMap or Secret, by key.
     static func read(_ object: ManifestObject) throws(FileNote) -> [(key: String, bytes: [UInt8])] {
         var found: [(key: String, bytes: [UInt8])] = []
         let encoded = object.kind == .secret ? "data" : "binaryData"

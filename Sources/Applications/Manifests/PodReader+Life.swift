@@ -7,7 +7,7 @@ import Workloads
 struct Probes: Hashable {
     var liveness: HealthCheck?
     var readiness: HealthCheck?
-    /// What the program may take to begin.
+    /// The time that the program may take to start.
     var start = MonotonicTime.Duration.seconds(0)
 
     /// When the Services of the Pod are to lead to it.
@@ -294,7 +294,7 @@ extension PodReader {
             }
         }
         try readLimits(value["limits"])
-        // What is limited and not asked for is asked for.
+        // A missing request defaults to the limit.
         let asked = { (key: String) in value["requests"]?[key] ?? value["limits"]?[key] }
         if let memory = asked("memory") {
             configuration.placement.reserve.memory = UInt64(min(max(try memory.memory("memory"), 0), 0x1p60))

@@ -1,4 +1,4 @@
-// What a program is told: its command, and variables from ConfigMaps, Secrets, the Pod itself and the Services beside.
+// A program's command, and its variables from ConfigMaps, Secrets, the Pod itself and the namespace's Services.
 
 import Identity
 import Workloads
@@ -158,7 +158,7 @@ extension PodReader {
     func text(ofResource reference: ComposeValue) throws(FileNote) -> String {
         let path = try reference["resource"]?.string("resource") ?? ""
         let parts = path.split(separator: ".", maxSplits: 1).map(String.init)
-        // What isn't limited is what is asked for.
+        // A missing limit defaults to the request.
         let found =
             parts.count == 2
             ? resources?[parts[0]]?[parts[1]] ?? resources?["limits"]?[parts[1]]

@@ -22,7 +22,7 @@ package struct PodReader {
     let objects: ManifestObjects
     /// Of a StatefulSet's instance.
     let ordinal: Int?
-    /// What Kubernetes calls the Pod's name.
+    /// The Pod's name in Kubernetes' terms.
     let podName: String
     package var workload: ComposeWorkload
     /// Where there is more than one container.
@@ -131,7 +131,7 @@ package struct PodReader {
         }
     }
 
-    /// What becomes of the field that is being read.
+    /// Records how the current field is handled.
     mutating func tell(_ fate: ComposeKey.Fate, line: Int? = nil) {
         findings.append(
             ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
@@ -193,7 +193,7 @@ package struct PodReader {
 
     // MARK: The end
 
-    /// What several fields say together.
+    /// Checks and applies the settings that depend on several fields.
     private mutating func finish() {
         location = (object.line, object.title, object.value.source.path)
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {

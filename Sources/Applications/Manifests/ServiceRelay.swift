@@ -20,7 +20,7 @@ struct ServiceRelay {
         return workload
     }
 
-    /// It calls its callee alone, on those of the ports that policies open there to anybody.
+    /// The relay calls its callee alone, on those of the ports that policies open there to anybody.
     func connect(_ configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }

@@ -17,7 +17,7 @@ package struct ServiceReader {
     private var program: PlannedProgram
     private var variables: [String: String] = [:]
 
-    /// What services of the system have for their PATH.
+    /// The PATH of system services.
     static let searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
     package static func isOne(_ text: String) -> Bool {
@@ -158,7 +158,7 @@ package struct ServiceReader {
             var paths: [String] = []
             for entry in file.list("Service", "\(key)Directory") {
                 for name in try words(entry) {
-                    // What stands behind a colon is a link to it.
+                    // The part after a colon names a link to the directory.
                     paths.append(try specifiers.expand(base, entry.line) + "/" + name.prefix { $0 != ":" })
                 }
             }
@@ -218,7 +218,7 @@ package struct ServiceReader {
         var isPrivileged = false
     }
 
-    /// One line may hold several, with a semicolon between them.
+    /// A line may hold several commands, separated by semicolons.
     private func commands(_ entry: UnitFile.Entry) throws(FileNote) -> [Command] {
         var commands: [Command] = []
         for words in try words(entry).split(separator: UnitText.semicolon) {

@@ -1,4 +1,4 @@
-// What `systemctl edit` and its like add to a unit: the files `UNIT.d/*.conf` (systemd.unit(5)).
+// The drop-ins that `systemctl edit` and similar tools add to a unit: the files `UNIT.d/*.conf` (systemd.unit(5)).
 
 enum UnitDropIns {
     /// A file of a later directory stands in place of one of the same name.

@@ -56,7 +56,7 @@ package struct UnitFile {
         }
         let key = UnitKeys.spelled(key: UnitFile.trimmed(trimmed[..<equals]), in: section)
         let value = String(UnitFile.trimmed(trimmed[trimmed.index(after: equals)...]))
-        // What a reader puts in the place of bytes that are no UTF-8.
+        // Decoding puts U+FFFD in place of bytes that aren't UTF-8.
         guard !value.contains("\u{FFFD}") || !UnitKeys.taken.contains(key) else {
             throw FileNote(line, "\(key) isn't in UTF-8", fix: "save the file as UTF-8")
         }

@@ -1,7 +1,7 @@
-// What becomes of the keys that a reader doesn't take: each is told, but for those that say nothing about a run.
+// The keys that the reader doesn't support. Each is reported, unless it has no bearing on a run.
 
 enum UnitKeys {
-    /// One for each reason, which names its keys with their lines.
+    /// A note for each reason, which names its keys with their lines.
     static func notes(_ entries: [UnitFile.Entry]) -> [FileNote] {
         var found: [(what: String, fix: String, entries: [UnitFile.Entry])] = []
         for entry in entries where isTold(entry) {
@@ -62,7 +62,7 @@ enum UnitKeys {
 
     private static let silent: Set<String> = [
         "Description", "Documentation", "GuessMainPID", "SyslogIdentifier", "NotifyAccess", "Group",
-        // What isn't a part of its run.
+        // Keys that aren't part of the service's run.
         "ExecReload", "RequiresMountsFor",
         "TimeoutStartSec", "RestartSec", "StartLimitIntervalSec", "StartLimitBurst", "StartLimitInterval",
         "DefaultDependencies", "KillMode", "SendSIGKILL", "SourcePath", "RemainAfterExit", "IgnoreSIGPIPE",

@@ -2,7 +2,7 @@
 
 import Primitives
 
-/// What `%i` and its like stand for (systemd.unit(5), "Specifiers").
+/// Expands specifiers such as `%i` (systemd.unit(5), "Specifiers").
 struct UnitSpecifiers {
     /// `postgresql@15-main.service`.
     let unit: String
@@ -86,7 +86,7 @@ struct UnitSpecifiers {
 }
 
 enum UnitText {
-    /// What a semicolon becomes that stands alone, and not for itself (`\\;`): no word can hold it.
+    /// The marker for a lone semicolon that isn't escaped (`\\;`). No word can contain it.
     static let semicolon = "\0"
 
     /// Words as systemd splits them: quotes around a word, and C's escapes.
