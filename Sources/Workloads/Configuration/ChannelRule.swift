@@ -1,4 +1,4 @@
-// An entry of `publishes` or `subscribes`: channels, and the workloads that hear of them or are listened to.
+// An entry of `publishes` or `subscribes`: channels, and the workloads that receive or send their messages.
 
 import Identity
 import Primitives
@@ -14,7 +14,7 @@ package struct ChannelRule: Hashable, Sendable {
         self.peers = peers
     }
 
-    /// `orders.*`, or `orders.*@billing`. What stands behind the last `@` is a workload.
+    /// `orders.*`, or `orders.*@billing`. The part after the last `@` is a workload.
     package init(
         parsing text: String, namespace: String, trustDomain: String?
     ) throws(ConfigurationError) {
@@ -51,12 +51,12 @@ package struct ChannelRule: Hashable, Sendable {
         return channels.contains("@") ? channels + "@*" : channels
     }
 
-    /// Whether it is for `workload`, which isn't the own one: its replicas hear every channel.
+    /// Whether the rule applies to another workload. It never applies to `own`, whose replicas get every channel.
     package func covers(_ workload: WorkloadName, own: WorkloadName) -> Bool {
         workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
     }
 
-    /// Where its workloads are looked for; nil for all namespaces.
+    /// The namespace of the rule's peers; nil for all namespaces.
     package func namespace(own: WorkloadName) -> String? {
         guard let peers else { return own.namespace }
         if case .exactly(let name) = peers.namespace { return name }

@@ -235,7 +235,7 @@ extension WorkloadConfiguration {
     }
 
     private func foreignPorts() -> [Contradiction] {
-        // Without serves, the program's own sockets say it.
+        // Without `serves`, the program's listening sockets decide which ports are served.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
         let served = servedNumbers
         var found: [Contradiction] = []
@@ -255,7 +255,7 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadConfiguration {
-    /// The keys in which `other` differs and that change as said.
+    /// The keys in which `other` differs and whose kind of change is `change`.
     package func keysChanged(
         _ change: ConfigurationKey.Change, in other: WorkloadConfiguration
     ) -> [String] {
@@ -274,7 +274,7 @@ extension WorkloadConfiguration {
             + (namesOfAddresses == other.namesOfAddresses ? [] : ["names"])
     }
 
-    /// They stand in the program's /etc/hosts.
+    /// The names that map to addresses. They go into the program's /etc/hosts.
     private var namesOfAddresses: [KnownName] {
         names.filter { if case .address = $0.target { true } else { false } }
     }

@@ -165,7 +165,7 @@ package enum ConfigurationGrammar {
         return text
     }
 
-    /// As `MeshNames.dashed` has it.
+    /// Parses a namespace, normalized by `MeshNames.dashed`.
     package static func namespace(_ text: String) throws(ConfigurationError) -> String {
         let name = MeshNames.dashed(text)
         guard WorkloadName.isLabel(name) else { throw label(text, "namespace") }
@@ -246,7 +246,7 @@ package enum ConfigurationGrammar {
         return (host, port)
     }
 
-    /// To write `my-web` for `My_Web`; nil where no name comes of a text.
+    /// The advice to write `my-web` for `My_Web`; nil if the text yields no valid name.
     static func labelFix(_ text: String) -> String? {
         let label = String(text.lowercased().map { "_. ".contains($0) ? "-" : $0 })
         return WorkloadName.isLabel(label) ? "write \(label), since a name holds a-z, 0-9 and - alone" : nil

@@ -46,21 +46,21 @@ package struct ConfigurationKey: Sendable {
     package enum Change: Sendable {
         /// `mesh reload` puts it in force.
         case live
-        /// Only a new start does, and a reload refuses it.
+        /// The value needs a restart, and a reload refuses it.
         case fixed
-        /// The next start takes it, and a reload passes over it.
+        /// The next start applies the value, and a reload ignores it.
         case atNextStart
         /// The runner applies the value at `mesh apply`; the launch ignores it.
         case ofKeeping
     }
 
-    /// The twin of a key on the command line of mesh-launch.
+    /// A key's equivalent on the command line of mesh-launch.
     package struct Flag: Sendable {
         package let name: String
         /// The flag's argument, as the help shows it.
         package let value: String
         package let help: String
-        /// The words that it knows, where those are all that it takes.
+        /// The allowed values, if the flag takes only a fixed set.
         package let words: [String]
 
         package init(_ name: String, _ value: String, _ help: String, words: [String] = []) {
@@ -132,7 +132,7 @@ package indirect enum ConfigurationValue: Sendable {
 extension ConfigurationKey {
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
-    /// A key of one value, which the later of two texts gives.
+    /// A key with a single value. If it is given twice, the later value wins.
     static func single<Value: Equatable & Sendable>(
         _ name: String, _ field: Field<Value>, form: Form = .text, _ change: Change, _ flag: Flag? = nil,
         example: String, _ explanation: String, value: @escaping @Sendable (Value) -> ConfigurationValue,
@@ -149,11 +149,11 @@ extension ConfigurationKey {
             extend: { $1[keyPath: field] = $0[keyPath: field] })
     }
 
-    /// A key of many entries, one a text.
+    /// A key with a list of entries, each parsed from one text.
     ///
     /// - Parameters:
-    ///   - none: a word that says what a list without entries says.
-    ///   - replaces: whether an entry of a flag stands in place of one of the file.
+    ///   - none: a word that means an empty list.
+    ///   - replaces: whether an entry of a flag replaces one of the file.
     static func list<Entry: Equatable & Sendable>(
         _ name: String, _ field: Field<[Entry]>, form: Form = .texts, _ change: Change, _ flag: Flag? = nil,
         example: String, _ explanation: String, none: String? = nil,

@@ -66,7 +66,7 @@ extension WorkloadConfiguration {
         return found
     }
 
-    /// `publishes: [8080]` means a port mostly.
+    /// The author of `publishes: [8080]` most likely meant a port.
     func publishedPorts() -> [Contradiction] {
         publishes.enumerated().compactMap { index, rule in
             guard rule.peers == nil, (try? Publication(parsing: rule.channels)) != nil else { return nil }

@@ -1,4 +1,4 @@
-// The key of a workload's configuration that says what it may take of its host.
+// The configuration key for a workload's resource limits.
 
 import Primitives
 

@@ -120,7 +120,7 @@ extension ConfigurationKey {
                 let ports = ConfigurationValue.list(accept.ports.map { .text("\($0)") })
                 return .fields(accept.ports.isEmpty ? [from] : [from, ("ports", ports)])
             },
-            // A flag for a caller that the file names already says what holds instead.
+            // A flag replaces the file's entry for the same caller.
             replaces: { $0.from == $1.from },
             read: { (text, names) throws(ConfigurationError) in
                 try WorkloadConfiguration.Accept(

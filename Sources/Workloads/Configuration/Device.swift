@@ -91,7 +91,7 @@ package struct DeviceEdits: Hashable, Sendable {
     package var groups: [UInt32] = []
     /// Requests of the files that mesh doesn't carry out.
     package var notes: [String] = []
-    /// Why the devices can't be had here, and what to do; empty where they can.
+    /// Why the devices are unavailable here, and what to do; empty where they are available.
     package var failure = ""
 
     package init() {}
@@ -118,11 +118,11 @@ package struct DeviceEdits: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// Where CDI files lie. A device of a later directory holds over one of the same name in an earlier one.
+    /// The directories of CDI files. A device in a later directory overrides one of the same name in an earlier one.
     package var deviceDirectories: [String] { ["/etc/cdi", "/var/run/cdi", config + "/cdi"] }
 }
 
 extension WorkloadConfiguration {
-    /// Of the workload and of its programs.
+    /// The devices of the workload and of its programs.
     package var devices: [Device] { image.devices + programs.flatMap(\.image.devices) }
 }

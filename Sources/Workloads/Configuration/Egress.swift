@@ -21,7 +21,7 @@ extension WorkloadConfiguration {
 
         package init(host: String, port: UInt16) { self.init(.host(host), port...port) }
 
-        /// Nil for more than one.
+        /// The single host; nil if the destination has several addresses.
         package var host: String? {
             if case .host(let host) = destination { return host }
             return nil
@@ -62,7 +62,7 @@ extension WorkloadConfiguration.Egress {
         try self.init(host: fields.text(0), port: fields.port(1))
     }
 
-    /// Puts the other lines where they stood.
+    /// Inserts the separately encoded lines at their original indexes.
     static func insert(_ others: [CBOR], into lines: inout [Self]) throws(CBORError) {
         var next: UInt64 = 0
         for item in others {

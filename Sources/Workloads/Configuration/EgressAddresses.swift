@@ -3,7 +3,7 @@
 import Identity
 import Primitives
 
-/// Where an address lies, as the host's own kernel has it.
+/// An address's scope, according to the host's kernel.
 package enum AddressScope: Hashable, Sendable {
     /// An address of the host itself.
     case host

@@ -86,7 +86,7 @@ extension WorkloadConfiguration.Egress {
         return .addresses(.network(network))
     }
 
-    /// This host's own, its links, the mesh, and what is nobody's.
+    /// The host's own, link-local, mesh and reserved networks.
     private static let closed = [
         (0x0000_0000, 8), (0x7F00_0000, 8), (0xA9FE_0000, 16), (0xC612_0000, 15), (0xE000_0000, 3),
     ].map { IPNetwork(IPAddress(v4: $0), $1) }
@@ -153,7 +153,7 @@ struct WebAddress {
     /// A host, and perhaps its port.
     private let authority: String
 
-    /// Nil for what isn't a URL. One that says more than host and port is refused, since no more of it would hold.
+    /// Nil if the text isn't a URL. A URL with more than a host and a port is refused, since the rest wouldn't be enforced.
     init?(parsing text: String) throws(ConfigurationError) {
         guard let mark = text.range(ofFirst: "://"), !text.hasPrefix("spiffe://") else { return nil }
         scheme = text[..<mark.lowerBound].lowercased()

@@ -5,41 +5,41 @@ import Primitives
 package struct ImageSettings: Hashable, Sendable {
     /// `nginx:1.27`; empty where the program is one of the host's.
     package var name = ""
-    /// In place of the image's own; `[""]` takes that away. Without it, `command` is what the image's entrypoint gets.
+    /// Overrides the image's entrypoint; `[""]` clears it. If unset, `command` is passed to the image's entrypoint.
     package var entrypoint: [String] = []
     /// `NAME=value`, for the program.
     package var environment: [String] = []
-    /// Where the program begins; empty for the image's directory, or the launcher's.
+    /// The working directory; empty for the image's directory, or the launcher's.
     package var directory = ""
     package var volumes: [Volume] = []
     package var devices: [Device] = []
     /// The host name that the program sees; empty for the workload's name.
     package var hostName = ""
-    /// Rights of root that are added (`NET_ADMIN`) or taken away (`-CHOWN`), beyond docker's usual ones; `ALL` is each.
+    /// Capabilities added to (`NET_ADMIN`) or dropped from (`-CHOWN`) docker's defaults; `ALL` means every one.
     package var capabilities: [String] = []
-    /// Whether the program can't change its tree, but for its volumes.
+    /// Whether the program's file tree is read-only, except for its volumes.
     package var isReadOnly = false
-    /// By which the program is asked to end; empty for the image's, or SIGTERM.
+    /// The signal by which the program is asked to end; empty for the image's, or SIGTERM.
     package var stopSignal = ""
 
     package init() {}
 }
 
-/// Something that lies in an image's tree: `data:/var/lib/data`, `/srv/www:/www:ro`, `memory:/run` or `memory/cache:/cache`.
+/// A mount in an image's tree: `data:/var/lib/data`, `/srv/www:/www:ro`, `memory:/run` or `memory/cache:/cache`.
 package struct Volume: Hashable, Sendable {
     package enum Source: Hashable, Sendable {
         /// A directory that mesh keeps for the workload's namespace.
         case named(String)
-        /// A directory or file of the host's; one that doesn't begin with `/` is seen from where the launcher is.
+        /// A directory or file of the host. A relative path starts at the launcher's working directory.
         case path(String)
-        /// In memory, and gone with the workload; of so many bytes, or 0 for half of the host's.
+        /// In memory, and gone with the workload; its size in bytes, or 0 for half of the host's memory.
         case memory(UInt64)
     }
 
     package var source: Source
     package var target: String
     package var isReadOnly: Bool
-    /// Of one in memory: the name by which several programs of the workload share it.
+    /// For a volume in memory: the name by which several programs of the workload share it.
     package var sharing = ""
 
     package init(_ source: Source, at target: String, isReadOnly: Bool = false) {
@@ -52,7 +52,7 @@ package struct Volume: Hashable, Sendable {
         let place =
             switch source {
             case .named(let name): "\(name):\(target)"
-            // A name could be taken for a path's first part otherwise.
+            // Without `./`, a relative path could be confused with a volume's name.
             case .path(let path):
                 "\(path.hasPrefix("/") || path.hasPrefix(".") ? path : "./" + path):\(target)"
             case .memory: "memory\(sharing.isEmpty ? "" : "/" + sharing):\(target)"
@@ -126,7 +126,7 @@ extension ConfigurationGrammar {
         return Volume(.named(try volumeName(source)), at: target, isReadOnly: isReadOnly)
     }
 
-    /// A whole path without `.` and `..`, and not the tree itself.
+    /// An absolute path without `.` and `..`, other than the root.
     package static func volumeTarget(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/").map(String.init)
         guard text.hasPrefix("/"), !parts.isEmpty, !parts.contains("."), !parts.contains(".."),
@@ -213,7 +213,7 @@ extension ConfigurationGrammar {
 }
 
 extension ImageSettings {
-    /// By their numbers, from 0 on.
+    /// Indexed by capability number.
     package static let capabilityNames = [
         "CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID", "SETPCAP",
         "LINUX_IMMUTABLE", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW", "IPC_LOCK",

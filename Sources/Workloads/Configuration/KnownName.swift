@@ -1,4 +1,4 @@
-// `names:`: what a workload calls others beside their names in the mesh.
+// `names:`: a workload's aliases for others, besides their names in the mesh.
 
 import Identity
 import Primitives
@@ -8,7 +8,7 @@ package struct KnownName: Hashable, Sendable {
         case workload(WorkloadName)
         /// A literal address, which `egress` has to let through.
         case address(String)
-        /// Another name outside, likewise.
+        /// A host name outside the mesh, which `egress` has to allow, too.
         case host(String)
         /// The answer to SRV queries.
         case service(String, port: UInt16)

@@ -9,7 +9,7 @@ package struct LaunchFlags: Hashable, Sendable {
     @Boxed private var values: WorkloadConfiguration
     /// The keys of one value that a flag gave.
     private var given: Set<String> = []
-    /// Words stood after `--`.
+    /// Whether a command followed `--`.
     package var givesCommand = false
 
     package init() { values = LaunchFlags.empty }
@@ -18,7 +18,7 @@ package struct LaunchFlags: Hashable, Sendable {
     private static let empty = WorkloadConfiguration(
         workload: (try? WorkloadName(namespace: "default", name: "flags"))!)
 
-    /// Takes a flag's text over.
+    /// Parses and records a flag's value.
     ///
     /// - Parameter key: one with a flag, other than the workload's name and namespace.
     package mutating func read(
@@ -28,7 +28,7 @@ package struct LaunchFlags: Hashable, Sendable {
         if !key.isList { given.insert(key.name) }
     }
 
-    /// Single values stand before the file's; lists extend it.
+    /// Single values override the file's; lists extend the file's.
     package func extend(_ configuration: inout WorkloadConfiguration) {
         // Most launches have a file alone, and building the table of keys takes a millisecond.
         guard !given.isEmpty || values != LaunchFlags.empty else { return }

@@ -27,12 +27,12 @@ package enum LaunchProtocolLevel {
 
 /// From the launcher to the sidecar.
 package enum LauncherMessage: Hashable, Sendable {
-    /// First. The sidecar fetches its certificate meanwhile the namespaces are built.
+    /// The first message. The sidecar fetches its certificate while the namespaces are built.
     case start(SidecarStart)
     /// The namespaces are ready. Descriptors beside it, in this order: W, M (veth only), TAP (where
     /// `hasTAP`).
     case network(SidecarNetwork)
-    /// A socket of the host's that `publish` names, which comes beside it.
+    /// Carries a socket of the host that `publish` names.
     case published
     /// The workload runs, under this process id of the host.
     case workload(processID: Int32)
@@ -42,15 +42,16 @@ package enum LauncherMessage: Hashable, Sendable {
     case speaks(UInt64)
     /// An attached descriptor that an earlier sidecar kept under this name. All such messages come before `network`.
     case kept(String)
-    /// The workload's connections and datagrams that find no listener are held in M, and told by the descriptor beside it.
+    /// The workload's connections and datagrams that find no listener are held in M, and reported on the attached descriptor.
     case dials
-    /// Pings, multicast and calls to the own address that find no listener are held in W, and told by the descriptor beside it.
+    /// Pings, multicast and calls to the own address that find no listener are held in W, and reported on the attached
+    /// descriptor.
     case packets
     /// The program is about to get its stop signal: tell the callers, and say `left`.
     case leave
     /// The answer to `openPort`: 0 and the socket beside it, or an errno.
     case port(Publication, failure: Int32)
-    /// Something that a newer launcher says.
+    /// A message of a newer launcher.
     case unknown
 }
 
@@ -80,13 +81,13 @@ package enum SidecarMessage: Hashable, Sendable {
     /// The workload was refused something that a line of its configuration would allow: for the person at
     /// the terminal, where there is one.
     case refused(String)
-    /// First, and once.
+    /// The sidecar's `LaunchProtocolLevel`; sent first, and once.
     case speaks(UInt64)
     /// Keep the descriptor beside it for the next sidecar, should this one be killed.
     case keep(String)
     /// The descriptor kept under this name is no longer needed.
     case release(String)
-    /// Let the kernel go on with one that it holds, by its number.
+    /// Let a held connection or datagram (`LauncherMessage.dials`) go on, by its number.
     case goOn(UInt32)
     /// Let a packet that is held in W go on, or drop it.
     case verdict(UInt32, passes: Bool)
@@ -100,7 +101,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case clientRefused
     /// A gateway accepts no more clients, and ends with its last one. The next one is to start beside it.
     case handsOver
-    /// Something that a newer sidecar says.
+    /// A message of a newer sidecar.
     case unknown
 }
 

@@ -1,4 +1,4 @@
-// Where mesh keeps its things. Pure: from a user id and the environment to directory names.
+// The paths of mesh's files. Pure: from a user id and the environment to directory names.
 
 import Identity
 import Primitives
@@ -50,7 +50,7 @@ package struct MeshPaths: Hashable, Sendable {
             variable("MESH_STATE_DIR")
             ?? (variable("XDG_STATE_HOME") ?? home + "/.local/state") + "/mesh"
         var runtime = variable("MESH_RUNTIME_DIR")
-        // Where a runner has been, all of the user's mesh is where that is: what it keeps outlives the session.
+        // Once a runner has run, all of the user's mesh shares its directory, since managed workloads outlive the session.
         let lasting = state + "/run"
         if runtime == nil, isUsable(MeshPaths.runnerDirectory(below: lasting)) { runtime = lasting }
         if runtime == nil, let session = variable("XDG_RUNTIME_DIR"), isUsable(session) {
@@ -109,7 +109,7 @@ package struct MeshPaths: Hashable, Sendable {
         "\(configuration).\(kept.split(separator: "/").last ?? "")"
     }
     package var discoveryKeyFile: String { trustDirectory + "/discovery.key" }
-    /// A local domain's alone, and the mark of one.
+    /// Only a local domain has this file, so it marks the domain as local.
     package var rootKeyFile: String { trustDirectory + "/root.key" }
     package var issuerDirectory: String { domain + "/issuer" }
     package var issuerKeyFile: String { issuerDirectory + "/issuer.key" }
@@ -121,14 +121,14 @@ package struct MeshPaths: Hashable, Sendable {
     package var trustLockFile: String { domain + "/trust.lock" }
     /// The signed policy that this host's node holds.
     package var policyFile: String { policyDirectory + "/current" }
-    /// Another one, as long as the two stand beside each other.
+    /// A rival policy, for as long as it is held beside the current one.
     package var rivalPolicyFile: String { policyDirectory + "/rival" }
-    /// Of all policies that may be held at once, the current one's first.
+    /// The files of all policies that may be held at once, the current one's first.
     package var policyFiles: [String] {
         [policyFile, rivalPolicyFile]
             + (2..<Limits.policySettlesMaximum).map { "\(rivalPolicyFile)-\($0)" }
     }
-    /// Signs policies: where an operator keeps the key on this host, and its certificate by the root.
+    /// The key that signs policies, if an operator keeps it on this host, and its certificate from the root.
     package var policyKeyFile: String { policyKeyDirectory + "/policy.key" }
     package var policyCertificateFile: String { policyKeyDirectory + "/policy.cert" }
     package var policyKeyDirectory: String { state + "/policy" }
@@ -166,9 +166,9 @@ package struct MeshPaths: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// Of root, and of the node that serves all users.
+    /// The runtime directory of root, and of the node that serves all users.
     package static let systemRuntime = "/run/mesh"
-    /// Another user's than root's while such a node runs.
+    /// Owned by a user other than root while the node for all users runs.
     package static let systemNodeDirectory = systemRuntime + "/node"
     package static let systemDomain = "/var/lib/mesh/system"
 

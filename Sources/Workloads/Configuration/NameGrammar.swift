@@ -78,7 +78,7 @@ extension ConfigurationGrammar {
         }
     }
 
-    /// `text` with parts between slashes alone.
+    /// Normalizes `text` to the slash-separated form.
     private static func plainName(_ text: String, namespace: String) throws(ConfigurationError) -> String {
         if text.hasPrefix(scheme) {
             let parts = text.dropFirst(scheme.count).split(separator: "/", omittingEmptySubsequences: false)

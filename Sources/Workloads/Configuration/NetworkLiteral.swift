@@ -1,4 +1,4 @@
-// Which texts are addresses and host names. Only judged here, never resolved.
+// Checks the syntax of addresses and host names, without resolving them.
 
 import Identity
 

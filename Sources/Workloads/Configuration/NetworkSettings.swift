@@ -13,7 +13,8 @@ package struct NetworkSettings: Hashable, Sendable {
     package var addresses = Addresses.automatic
     /// Whether mDNS and SSDP are relayed.
     package var discovers = false
-    /// The last port of each range of `serves`, by its first one. That stands in `serves`, so earlier releases serve it alone.
+    /// The last port of each range of `serves`, keyed by its first port. Only the first is in `serves`, so earlier releases serve
+    /// only that.
     package var lastPorts: [ServicePort: UInt16] = [:]
 
     package init() {}

@@ -12,13 +12,13 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var advertise: [String]
     /// `host:port` of nodes to be connected to, always.
     package var seeds: [String]
-    /// By what else hosts of the domain are found: of `Discovery`.
+    /// Further ways to find hosts of the domain: values of `Discovery`.
     package var discover: [String]
     /// Whether, and how fast, calls between other hosts go through this one: of `Relaying`; one entry, or none.
     package var relay: [String]
     /// `host:port` of nodes of the DHT, by which the search on the internet begins; empty: the usual ones.
     package var bootstrap: [String]
-    /// Where this host stands: one entry, or none.
+    /// This host's zone: one entry, or none.
     package var zone: [String]
 
     package init(
@@ -35,7 +35,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     }
 
     package enum Discovery: String, CaseIterable, Sendable {
-        /// Hosts are connected to wherever they have said that they are.
+        /// Hosts are dialled at the addresses that they have announced.
         case hosts
         /// Hosts of one local network discover each other there.
         case lan
@@ -50,7 +50,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package enum Relaying: Hashable, Sendable {
         case off
         case unlimited
-        /// Bytes a second, of all together.
+        /// Bytes a second, for all relayed calls together.
         case limited(UInt64)
     }
 
@@ -64,7 +64,7 @@ package struct NodeConfiguration: Hashable, Sendable {
 
     package func discovers(by way: Discovery) -> Bool { discover.contains(way.rawValue) }
 
-    /// Those that aren't this node itself.
+    /// The seeds other than this node.
     package var otherSeeds: [String] {
         seeds.filter { !listen.contains($0) && !advertise.contains($0) }
     }

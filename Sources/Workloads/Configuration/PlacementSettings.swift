@@ -1,4 +1,4 @@
-// How many of a workload there are to be, and on which hosts. Nothing here concerns a launch.
+// How many instances of a workload should run, and on which hosts. Nothing here concerns a launch.
 
 import Primitives
 
@@ -35,13 +35,13 @@ package struct PlacementSettings: Hashable, Sendable {
     }
 
     package var count = Count.number(1)
-    /// Where their number goes by their work; `count` is then the least of them.
+    /// The autoscaling range, if any; `count` is then the minimum.
     package var range: InstanceRange?
-    /// How many stay ready whatever is changed or moved.
+    /// How many instances stay ready during changes and moves.
     package var budget: InstanceBudget?
     package var reserve = Reserve()
     package var conditions: [Condition] = []
-    /// A changed one ends before the next begins, though two could run side by side.
+    /// On a change, the old instance ends before the new one starts, even if both could run side by side.
     package var endsFirst = false
     /// The workload must never run twice, not even for a moment.
     package var isExclusive = false

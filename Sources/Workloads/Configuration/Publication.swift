@@ -7,16 +7,16 @@ package struct Publication: Hashable, Sendable {
     /// How the program is told of the client, before the client's own bytes.
     package enum ProxyHeader: UInt8, Hashable, Sendable { case none, v1, v2 }
 
-    /// Of the host; nil for all it has.
+    /// The host's address to listen on; nil for all of them.
     package var address: IPAddress?
     /// The host's port, and its protocol.
     package var port: ServicePort
     /// Where the program listens.
     package var target: UInt16
-    /// Whose connections are taken; empty for everybody's.
+    /// The networks whose clients are accepted; empty for all.
     package var from: [IPNetwork] = []
     package var header = ProxyHeader.none
-    /// Clients are proxies themselves, and say by a header for whom they speak.
+    /// Clients are proxies, and name the original client in a PROXY header.
     package var expectsHeader = false
     /// The workload whose port `target` is; nil for this one.
     package var callee: WorkloadName?

@@ -10,7 +10,7 @@ import Identity
 import Primitives
 
 package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
-    /// Of a workload's records, those of its ended instances included.
+    /// The size limit for a workload's records, those of its ended instances included.
     package var bytes: UInt64
     package var days: UInt64
 
@@ -24,7 +24,7 @@ package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
         OutputRetention(bytes: bytes).description + (days == RecordBound().days ? "" : ",days=\(days)")
     }
 
-    /// Of one file, so that those of an instance that runs take half of it.
+    /// The size limit for one file, chosen so that a running instance's files take half of `bytes`.
     package var fileBytes: Int { Int(clamping: bytes / UInt64(2 * Limits.recordFilesMaximum)) }
 }
 
@@ -70,7 +70,7 @@ package struct RecordSweep {
         /// `namespace/name`
         package var workload: String
         package var instance: String
-        /// As the disk has them.
+        /// The size on disk.
         package var bytes: UInt64
         /// Seconds since 1970.
         package var modified: Int64
@@ -124,7 +124,7 @@ package struct RecordSweep {
     }
 }
 
-/// Records of one workload's ended instances that were removed, as a line says it.
+/// Records of one workload's ended instances that were removed, as a line of the records reports them.
 package struct RecordRemoval: Hashable, Sendable {
     package var workload: String
     package var instances: Int
@@ -156,6 +156,6 @@ extension Limits {
     package static let recordDaysMaximum: UInt64 = 36_500
     /// Instances of one workload whose records are kept.
     package static let recordSeriesMaximum = 4_096
-    /// Of all workloads of a user, but for those that say for themselves how much they keep.
+    /// The limit for all workloads of a user together, except those that set their own bound.
     package static let recordHostBytesMaximum: UInt64 = 1 << 30
 }

@@ -35,7 +35,7 @@ extension WorkloadConfiguration {
     /// The ports that `serves` gives by their numbers, without those of ranges.
     package var servesNamed: [ServicePort] { serves.filter { $0 != .any && network.lastPorts[$0] == nil } }
 
-    /// Whether the program's own sockets say what it serves.
+    /// Whether the program's listening sockets decide which ports it serves.
     package var servesWhatListens: Bool {
         (serves.isEmpty || serves.contains(.any) || !network.lastPorts.isEmpty) && !accepts.isEmpty && isNamed
     }
@@ -80,7 +80,7 @@ extension ConfigurationKey {
                 $1.network.lastPorts = $0.network.lastPorts
             },
             extend: {
-                // A flag stands in place of what the file says of its port.
+                // A flag replaces the file's setting for its port.
                 for port in $0.serves {
                     $1.targets[port] = $0.targets[port]
                     $1.network.lastPorts[port] = $0.network.lastPorts[port]

@@ -1,14 +1,14 @@
-// How a version is meant where somebody names one: `2` is 2.0 and 2.1.3, and not 20. Names, shares and policies go by it.
+// Matching of versions by prefix: `2` matches 2.0 and 2.1.3, and not 20. Names, shares and policies use this.
 
 import Identity
 import Primitives
 
 /// The beginning of a version, by whole parts.
 package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// As a label of a name has it: `2-1` for `v2.1`. Lower case; what is neither letter nor digit is a hyphen.
+    /// The prefix as a DNS label: `2-1` for `v2.1`. Lower case; all but letters and digits become hyphens.
     package let label: String
 
-    /// A version as a name has it. Nil where nothing is left, or too much for a label.
+    /// Parses the version in a name. Nil if its label would be empty or too long.
     package init?(_ text: String) {
         guard let label = VersionPrefix.label(of: text),
             label.utf8.count + MeshNames.versionMark.utf8.count <= Limits.nameBytesMaximum
@@ -16,7 +16,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
         self.label = label
     }
 
-    /// A version as a certificate or a rule states it, of any length. Where no label comes of it, it is its own text.
+    /// A version as a certificate or a rule states it, of any length. If it yields no label, the text is used as it is.
     package init(stated text: String) { label = VersionPrefix.label(of: text) ?? text }
 
     private static func label(of text: String) -> String? {
@@ -31,7 +31,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
             }
         }
         if bytes.last == VersionPrefix.hyphen { bytes.removeLast() }
-        // `v1.4` and `1.4` are one version to those who write them.
+        // People mean the same version by `v1.4` and `1.4`.
         if bytes.count > 1, bytes[0] == UInt8(ascii: "v"), bytes[1] <= UInt8(ascii: "9"),
             bytes[1] != VersionPrefix.hyphen
         {
@@ -50,7 +50,7 @@ package struct VersionPrefix: Hashable, Comparable, Sendable, CustomStringConver
             && version.label.utf8.dropFirst(label.utf8.count).first == VersionPrefix.hyphen
     }
 
-    /// All that cover this one: `2-1-3`, `2-1` and `2`.
+    /// All prefixes that cover this one: `2-1-3`, `2-1` and `2`.
     package var covering: [VersionPrefix] {
         let cuts = label.utf8.indices.dropFirst().filter { label.utf8[$0] == VersionPrefix.hyphen }
         return [self] + cuts.map { VersionPrefix(label: String(label[..<$0])) }

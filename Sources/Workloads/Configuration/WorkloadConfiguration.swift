@@ -57,9 +57,9 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     /// How new flows are handled while their records can't be stored.
     package enum RecordKeeping: String, Hashable, Sendable {
-        /// They open; what is lost is counted, and a gap stands in the records.
+        /// Flows open; lost records are counted, and a gap stands in the records.
         case optional
-        /// They are refused.
+        /// Flows are refused.
         case required
     }
 
@@ -101,7 +101,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var egress: [Egress]
     /// Ports of the host that lead to the workload.
     package var publish: [Publication] = []
-    /// Channels of its state that other workloads hear, and that it hears of others.
+    /// The state's channels that other workloads receive, and those that it receives from others.
     package var publishes: [ChannelRule] = []
     package var subscribes: [ChannelRule] = []
     package var datapath: Datapath
@@ -118,24 +118,24 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     /// `address:port` that announcements carry instead of the listening addresses.
     package var advertise: [String]
     package var records: RecordKeeping
-    /// How much is kept of them.
+    /// How much of the flow records is kept.
     package var recordBound = RecordBound()
     /// Where spans of flows go; nil for nowhere.
     package var telemetry: TelemetryEndpoint?
-    /// How much is kept of what the program says where it has no terminal; nil for nothing.
+    /// How much of the program's output is kept when it has no terminal; nil for none.
     package var log: OutputRetention?
     package var health: HealthCheck?
     package var restart = WorkloadSpec.Restart.always
     package var needs: [Need] = []
     package var schedule = Schedule()
-    /// When callers are to find it; nil for as soon as it listens.
+    /// When callers may find the workload; nil for as soon as it listens.
     package var readiness: Readiness?
     /// The workload's image, and the settings that its program starts with.
     package var image = ImageSettings()
     /// The workload's aliases for others, besides their names in the mesh.
     package var names: [KnownName] = []
     package var placement = PlacementSettings()
-    /// The most that it may take of its host.
+    /// The limits on the workload's use of its host.
     package var limits = ResourceLimits()
 
     /// How the workload's state is kept, where there is any.
@@ -207,7 +207,7 @@ extension WorkloadConfiguration {
         static let sockets: UInt64 = 13
         static let listen: UInt64 = 14
         static let advertise: UInt64 = 15
-        /// Those from here on are written only where they aren't the default.
+        /// Keys from here on are written only where they aren't the default.
         static let records: UInt64 = 16
         static let telemetry: UInt64 = 17
         static let state: UInt64 = 20

@@ -1,4 +1,4 @@
-// Where a host stands, in its operator's words: hosts of one zone have short ways to each other.
+// A host's location, as its operator names it: hosts of one zone are close to each other.
 //
 // A host's node knows its zone, by its config file or by the host's labels, and tells its sidecars. Each announces it
 // with itself, so that callers find the near ones.
@@ -6,7 +6,7 @@
 import Primitives
 
 package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// In lower case, since `EU-1` and `eu-1` are one to those who write them.
+    /// In lower case, since `EU-1` and `eu-1` mean the same zone.
     package let name: String
 
     /// As a label of Kubernetes: letters and digits, with `-`, `_` and `.` between them. Nil for anything else.
@@ -19,13 +19,13 @@ package struct Zone: Hashable, Comparable, Sendable, CustomStringConvertible {
         name = String(decoding: bytes, as: UTF8.self)
     }
 
-    /// Of a host that has these; what Kubernetes calls it counts, too.
+    /// The zone of a host with these labels; Kubernetes' names for the label count, too.
     package init?(labels: [String: String]) {
         guard let text = Zone.labels.lazy.compactMap({ labels[$0] }).first else { return nil }
         self.init(text)
     }
 
-    /// The first that a host has counts.
+    /// The labels that name a zone. The first one that a host has counts.
     package static let labels = [
         "zone", "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone",
     ]

@@ -1,11 +1,11 @@
-// Which images are meant by the names that a workload's config has, as they were when it was applied.
+// The digests that a config's image names resolved to when it was applied.
 
 import Primitives
 
 package struct ImageDigests: Hashable, Sendable {
-    /// By their whole names.
+    /// Keyed by the images' full names.
     private var digests: [String: String] = [:]
-    /// Of whatever name: so it was written while a workload had one image alone.
+    /// A digest without a name: the format from when a workload had only one image.
     private var only: String?
 
     package init() {}
@@ -31,7 +31,7 @@ package struct ImageDigests: Hashable, Sendable {
 
     package var isEmpty: Bool { digests.isEmpty && only == nil }
 
-    /// Whether one of the same name is another one there.
+    /// Whether an image of the same name has a different digest in `other`.
     package func differs(from other: ImageDigests) -> Bool {
         if let only, let theirs = other.only { return only != theirs }
         return digests.contains { name, digest in other.digests[name].map { $0 != digest } ?? false }

@@ -64,17 +64,17 @@ package struct ImageName: Hashable, Sendable {
 
     private static let usualRegistry = "docker.io"
 
-    /// Whole, as registries are asked for it, by the digest alone where there is one.
+    /// The full name for requests to registries; a digest replaces the tag.
     package var reference: String {
         "\(registry)/\(repository)" + (digest.map { "@\($0)" } ?? tag.map { ":\($0)" } ?? "")
     }
 
-    /// Whole, with all that was written.
+    /// The full name, with both tag and digest if they were written.
     package var full: String {
         "\(registry)/\(repository)" + (tag.map { ":\($0)" } ?? "") + (digest.map { "@\($0)" } ?? "")
     }
 
-    /// As people write it: without what goes without saying.
+    /// The short name that people write, without the default parts.
     package var familiar: String {
         let parts = repository.split(separator: "/").map(String.init)
         guard registry == ImageName.usualRegistry else { return full }
@@ -82,7 +82,7 @@ package struct ImageName: Hashable, Sendable {
         if parts.count == 2, parts[0] == "library" {
             return String(full.dropFirst(usual.count + "library/".count))
         }
-        // Without its registry it would be another one's.
+        // Without its registry, the name's first part would be read as another registry.
         return ImageName.isRegistry(parts[0]) ? full : String(full.dropFirst(usual.count))
     }
 

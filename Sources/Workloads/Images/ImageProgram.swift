@@ -1,4 +1,4 @@
-// How a program of an image begins: what the image says, and over it what the workload's configuration says.
+// How an image's program starts: the image's settings, overridden by the workload's configuration.
 
 import Primitives
 
@@ -7,7 +7,7 @@ package struct ImageProgram: Hashable, Sendable {
     package var words: [String]
     package var environment: [String]
     package var directory: String
-    /// Of the image's own, where no volume of the configuration lies.
+    /// The volumes that the image declares, except where the configuration mounts one.
     package var volumes: [String]
     package var stopSignal: Int32
 
@@ -44,7 +44,7 @@ package struct ImageProgram: Hashable, Sendable {
             !settings.volumes.contains { $0.target == target }
         }
         let signal = settings.stopSignal.isEmpty ? image.stopSignal : settings.stopSignal
-        // By its number, it may be any; what no kernel knows isn't worth a failure.
+        // Any signal may be given by number; an invalid one isn't worth a failure.
         let number = Int32(signal).flatMap { (1...64).contains($0) ? $0 : nil }
         stopSignal =
             number ?? (try? ConfigurationGrammar.stopSignal(signal)).flatMap {
@@ -55,14 +55,14 @@ package struct ImageProgram: Hashable, Sendable {
 }
 
 extension ImageSettings {
-    /// Those that docker leaves to root in a container.
+    /// The capabilities that docker leaves to root in a container.
     private static let usualCapabilities = [
         "CHOWN", "DAC_OVERRIDE", "FSETID", "FOWNER", "MKNOD", "NET_RAW", "SETGID", "SETUID", "SETFCAP",
         "SETPCAP",
         "NET_BIND_SERVICE", "SYS_CHROOT", "KILL", "AUDIT_WRITE",
     ]
 
-    /// The bits of those that the program may come to have.
+    /// The bit mask of the capabilities that the program may have.
     package var capabilityBits: UInt64 {
         func bits(_ names: [String]) -> UInt64 {
             names.contains("ALL")

@@ -5,7 +5,7 @@ import Primitives
 package struct ImageUser: Hashable, Sendable {
     package var userID: UInt32
     package var groupID: UInt32
-    /// Beside `groupID`.
+    /// The supplementary groups.
     package var groups: [UInt32]
     package var home: String
 

@@ -59,7 +59,7 @@ extension MeshPaths {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
     }
 
-    /// Which of them a launch begins with, where a runner keeps several instances.
+    /// The variable with a launch's instance number, where a runner manages several instances.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
 
     /// The host's name, where each host runs one instance and numbers don't tell them apart.

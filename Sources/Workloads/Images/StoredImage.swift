@@ -4,9 +4,9 @@
 import Primitives
 
 package struct StoredImage: Hashable, Sendable {
-    /// Whole: `docker.io/library/nginx:1.27`.
+    /// The full name: `docker.io/library/nginx:1.27`.
     package var name: String
-    /// Of its manifest: `sha256:…`.
+    /// The digest of the image's manifest: `sha256:…`.
     package var digest: String
     package var entrypoint: [String] = []
     package var command: [String] = []
@@ -23,11 +23,11 @@ package struct StoredImage: Hashable, Sendable {
     package var labels: [String] = []
     /// `amd64`, as images have it.
     package var architecture = ""
-    /// Of its layers, as they are sent.
+    /// The size of the layers, as they are transferred.
     package var bytes: UInt64 = 0
     /// When it was brought here, in milliseconds since 1970.
     package var arrived: UInt64 = 0
-    /// Whether all of its files belong to whoever brought it, since no further ids were set aside.
+    /// Whether all files belong to the user who fetched the image, since that user has no subordinate ids.
     package var hasOneOwner = false
 
     package init(name: String, digest: String) {
@@ -38,7 +38,7 @@ package struct StoredImage: Hashable, Sendable {
     /// The last part of the digest, by which its directories are called.
     package var hash: String { String(digest.dropFirst("sha256:".count)) }
 
-    /// The directory of its files, which are others where they have all one owner.
+    /// The directory of the image's files. The tree with a single owner is a separate one.
     package var treeName: String { hasOneOwner ? hash + ".one" : hash }
 }
 
@@ -106,7 +106,7 @@ extension StoredImage {
             self.bytes = try fields.unsigned(Key.bytes, "bytes")
             arrived = try fields.unsigned(Key.arrived, "arrived")
             hasOneOwner = try fields.bool(Key.hasOneOwner, "owner")
-            // A zero would end a string before its end.
+            // A NUL byte would truncate a C string.
             for text in entrypoint + command + environment + volumes + [user, directory]
             where text.utf8.contains(0) { throw .unexpected(field: "text") }
         } catch { throw .malformed(error) }

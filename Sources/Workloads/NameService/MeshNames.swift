@@ -1,4 +1,4 @@
-// The names of the mesh in DNS: `web.mesh`, `web.shop.mesh`, `web.v--2.mesh`, and addresses turned around.
+// The names of the mesh in DNS: `web.mesh`, `web.shop.mesh`, `web.v--2.mesh`, and reverse lookups.
 
 import Identity
 import Primitives
@@ -12,7 +12,7 @@ package enum MeshNames {
     /// A question's name, as far as the mesh knows such names.
     package enum Reading: Hashable, Sendable {
         case workload(WorkloadName)
-        /// Those of its instances that have a version: `web.v--2.mesh`, `web.v--2.shop.mesh`.
+        /// A workload's instances that have a version: `web.v--2.mesh`, `web.v--2.shop.mesh`.
         case version(WorkloadName, VersionPrefix)
         /// `mesh` itself, or a name under it that no workload can have.
         case meshOther

@@ -54,7 +54,7 @@ package struct MeshRange: Hashable, Sendable, CustomStringConvertible {
         address.number >> 16 == first >> 16 && address != gateway && address != unusedNameServer
     }
 
-    /// The address of this range that stands where `address` stands in its own.
+    /// The address in this range with the same offset as `address` has in its own.
     package func twin(of address: UInt32) -> UInt32 { first | address & ~MeshRange.mask }
 
     package func overlaps(_ network: IPNetwork) -> Bool {

@@ -38,7 +38,7 @@ package enum NameAnswer: Hashable, Sendable {
     case address(IPAddress)
     case addresses([IPAddress])
     case pointer(String)
-    /// Where a service is to be had: hosts and ports.
+    /// The hosts and ports of a service.
     case services([ServiceTarget])
     /// The name exists, but not with an address of this kind: NOERROR without records.
     case noData

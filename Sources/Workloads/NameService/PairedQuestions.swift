@@ -1,8 +1,8 @@
 // Questions for a name's IPv6 address that come together with one for its IPv4 address.
 //
-// A callee is one server, by whichever of its two addresses it is called. A program that got both would
-// take it for two: it would count failures of each, and meet an FTP server by a family that this one doesn't
-// speak. So who asks for both is told one. Resolvers ask for both from one socket, IPv4 first.
+// A callee is one server, by whichever of its two addresses it is called. A program that got both would take it for two: it would
+// count failures of each, and meet an FTP server by a family that this one doesn't speak. So a program that asks for both gets
+// one. Resolvers ask for both from one socket, IPv4 first.
 
 import Identity
 import Primitives

@@ -6,9 +6,9 @@ import Primitives
 
 package struct RangeChoice {
     @Boxed package var configuration: WorkloadConfiguration
-    /// The range of its last launch on this host.
+    /// The range of the workload's last launch on this host.
     package var kept: MeshRange?
-    /// Whether it ran under a release that had the original range alone.
+    /// Whether the workload ran under a release that had the original range alone.
     package var isEarlier = false
     /// The range that the environment names for workloads that have none.
     package var preset: MeshRange?

@@ -72,7 +72,7 @@ package struct VirtualAddresses: Sendable {
         return (address, true)
     }
 
-    /// The same for the other end of a flow, which is never at one's own address.
+    /// Assigns an address to the other end of a flow, which is never at one's own address.
     package mutating func assign(peer: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         assign(peer == own ? VirtualAddresses.siblings : peer)
     }
@@ -112,7 +112,7 @@ package struct VirtualAddresses: Sendable {
         versionAt[address] ?? versionAt[address &- VirtualAddresses.localOffset]
     }
 
-    /// Whose address, or local half, `address` is.
+    /// The workload that has `address` as its address or local half.
     package func workload(at address: UInt32) -> WorkloadName? {
         let found = workloadAt[address] ?? workloadAt[address &- VirtualAddresses.localOffset]
         return found == VirtualAddresses.siblings ? own ?? found : found

@@ -43,7 +43,7 @@ package struct OutputLine: Equatable, Sendable {
     }
 
     package static let timeBytes = 24
-    /// Of one entry's text; a longer line has several.
+    /// The size limit for one entry's text; a longer line has several entries.
     package static let textBytesMaximum = 16 << 10
 
     /// The prefix of each entry that is written at `time`.
@@ -53,18 +53,17 @@ package struct OutputLine: Equatable, Sendable {
 }
 
 extension MeshPaths {
-    /// The logs of a workload: a directory for each instance that runs beside others, `0`, `1`, …, which those that
-    /// follow it go on with.
+    /// The logs of a workload: a directory for each instance that runs beside others, `0`, `1`, …, which its successors continue.
     package func outputDirectory(_ workload: WorkloadName) -> String {
         "\(state)/logs/\(workload.namespace)/\(workload.name)"
     }
 
-    /// Of a workload with several programs each has directories of its own: `0.worker`.
+    /// In a workload with several programs, each has its own directories: `0.worker`.
     package static func outputDirectoryName(_ number: Int, program: String?) -> String {
         "\(number)" + (program.map { ".\($0)" } ?? "")
     }
 
-    /// In such a directory; older ones are `output.log.1` and so on.
+    /// The current file in a log directory; older ones are `output.log.1` and so on.
     package static let outputName = "output.log"
     /// Locked by the launcher that writes, for fcntl(2).
     package static let outputLockName = "lock"

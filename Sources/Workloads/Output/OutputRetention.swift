@@ -1,11 +1,11 @@
-// `log: 10mb`: how much is kept of what a program without a terminal says.
+// `log: 10mb`: how much output is kept of a program without a terminal.
 
 import Primitives
 
 package struct OutputRetention: Hashable, Sendable, CustomStringConvertible {
     /// The size at which a file is rotated.
     package var bytes: UInt64
-    /// Files beside each other, the one that is written among them.
+    /// The number of files, including the current one.
     package var files: UInt64
 
     package init(bytes: UInt64 = 20 << 20, files: UInt64 = 5) {

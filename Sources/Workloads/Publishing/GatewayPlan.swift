@@ -28,7 +28,7 @@ package enum GatewayPlan {
         {
             gateway.publish.append(line)
         }
-        // In an order of their own, so that an order that is given again changes nothing.
+        // Sorted, so that a repeated order changes nothing.
         gateway.publish.sort { ($0.port, $0.spelling) < ($1.port, $1.spelling) }
         for line in gateway.publish {
             guard let call = line.callee.map({ WorkloadConfiguration.Call(target: $0, port: line.target) }),

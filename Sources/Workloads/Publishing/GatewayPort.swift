@@ -17,7 +17,7 @@ package struct GatewayPort: Hashable, Sendable {
 
     package var item: CBOR { .array([line.item, result.map { .unsigned(UInt64(clamping: $0)) } ?? .null]) }
 
-    /// Without those that this release can't read.
+    /// Decodes the ports, and skips entries that this release can't read.
     package static func list(_ item: CBOR) -> [GatewayPort] {
         (item.asArray ?? []).compactMap { item in
             guard let row = try? CBORFields(array: item, atLeast: 2) else { return nil }

@@ -1,4 +1,4 @@
-// Where a published port leads that isn't the workload's own. Policies are asked about that callee.
+// The target of a published port that leads to another workload. Policies are asked about that callee.
 //
 // Earlier releases open such ports by a port relay: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose command
 // names the callee of each port. This release runs a port relay's config without that program.
@@ -10,7 +10,7 @@ package struct PortTarget: Hashable, Sendable {
     /// Where the port relay's program listens, inside its own network.
     package var port: ServicePort
     package var callee: WorkloadName
-    /// The callee's.
+    /// The callee's port.
     package var target: UInt16
 
     /// How the program is started, before a word for each port.

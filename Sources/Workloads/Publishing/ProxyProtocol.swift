@@ -1,5 +1,5 @@
-// The PROXY protocol, by which one that passes connections on says whose they are: version 1 is a line of text,
-// version 2 is binary (haproxy's proxy-protocol.txt).
+// The PROXY protocol, by which a proxy names the client of a connection: version 1 is a line of text, version 2 is binary
+// (haproxy's proxy-protocol.txt).
 
 import Identity
 import Primitives
@@ -24,7 +24,7 @@ package enum ProxyProtocol {
         case none
     }
 
-    /// Of either version; a version 2 header may have many more fields.
+    /// The size limit for a header of either version; a version 2 header may have many more fields.
     package static let headerBytesMaximum = 2_048
 
     private static let signature: [UInt8] = [

@@ -16,7 +16,7 @@ package struct SubstituteAddresses: Sendable {
 
     package init() {}
 
-    /// The client's own one for as long as it is among the last 254 that came; then another's.
+    /// The client's substitute address. It stays the same while the client is among the last 254, and is reused after that.
     package mutating func address(for client: IPAddress) -> IPAddress {
         uses += 1
         if let number = numbers[client] {

@@ -4,7 +4,7 @@
 import Primitives
 
 package struct CarriedFile: Hashable, Sendable {
-    /// The volume's, in its workload's namespace; with a path behind it where the volume is a directory.
+    /// The volume's name in its workload's namespace, followed by a path if the volume is a directory.
     package var name: String
     package var mode: UInt32
     package var user: UInt32

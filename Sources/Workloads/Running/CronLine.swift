@@ -3,16 +3,16 @@
 import Primitives
 
 package struct CronLine: Hashable, Sendable {
-    /// A bit each.
+    /// Bit masks, with one bit for each value.
     fileprivate var minutes: UInt64 = 0
     fileprivate var hours: UInt64 = 0
     fileprivate var days: UInt64 = 0
     fileprivate var months: UInt64 = 0
     fileprivate var weekdays: UInt64 = 0
-    /// Day and day of the week both say something, and either is enough.
+    /// Both day of the month and day of the week are restricted, so a match of either is enough.
     fileprivate var isEitherDay = false
 
-    /// Whether it goes by the hours that pass, and not by the time of day.
+    /// Whether the line matches every hour, and so follows elapsed time instead of the time of day.
     var isHourly: Bool { hours == CronField.hour.all }
 
     func includes(hour: Int64, minute: Int64) -> Bool {
@@ -55,7 +55,7 @@ extension CronLine {
             return
         }
         var fields = text.split { $0 == " " || $0 == "\t" }.map(String.init)
-        // Some tools count seconds, too, and stand them first.
+        // Some tools have a leading field for seconds.
         if fields.count == 6, fields[0] == "0" { fields.removeFirst() }
         guard fields.count == 5 else {
             throw ConfigurationError(
@@ -83,7 +83,7 @@ extension CronLine {
 private struct CronField: Sendable {
     let what: String
     let range: ClosedRange<Int>
-    /// The first one stands for the range's beginning.
+    /// Names for the values, from the range's lower bound on.
     var names: [String] = []
 
     static let minute = CronField(what: "minute", range: 0...59)
@@ -127,7 +127,7 @@ private struct CronField: Sendable {
     }
 
     private func duration(_ text: String) throws(ConfigurationError) -> ClosedRange<Int> {
-        // Both are Sunday, and count once.
+        // 0 and 7 are both Sunday, and count once.
         if text == "*" || text == "?" {
             return range.lowerBound...min(range.upperBound, all == 0xFF ? 6 : 63)
         }

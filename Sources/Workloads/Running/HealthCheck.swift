@@ -4,7 +4,7 @@ import Primitives
 
 package struct HealthCheck: Hashable, Sendable {
     package enum Test: Hashable, Sendable {
-        /// Run inside the workload; exit code 0 is well.
+        /// Run inside the workload; exit code 0 passes.
         case command([String])
         /// Asked from inside the workload.
         case probe(ServiceProbe)
@@ -19,9 +19,9 @@ package struct HealthCheck: Hashable, Sendable {
     package var retries: UInt32 = 3
     /// The time that the program may take to start, in addition to the time for `retries` checks.
     package var startPeriod = MonotonicTime.Duration.seconds(0)
-    /// The longest pause between checks before the first that is well.
+    /// The longest pause between checks before the first that passes.
     package var startInterval = MonotonicTime.Duration.seconds(5)
-    /// In whose files a command is run, where the workload has several programs; nil for the first's.
+    /// The program in whose files a command runs, if the workload has several; nil for the first.
     package var program: String?
     /// Whether an unhealthy program is started again.
     package var restarts = true
@@ -43,10 +43,10 @@ package struct HealthCheck: Hashable, Sendable {
     }
 }
 
-/// A question to a port of the workload's own, at whichever of its addresses somebody listens.
+/// A probe of one of the workload's ports, at whichever of its addresses has a listener.
 package struct ServiceProbe: Hashable, Sendable {
     package var port: UInt16
-    /// Of the page that is to be there; nil where a connection is enough.
+    /// The HTTP path to request; nil if a connection is enough.
     package var path: String?
 
     package init(port: UInt16, path: String?) {

@@ -5,19 +5,19 @@ import Primitives
 package struct InstanceBudget: Hashable, Sendable {
     package enum Amount: Hashable, Sendable {
         case number(UInt64)
-        /// Hundredths of all there are to be, rounded up.
+        /// A percentage of the desired instances, rounded up.
         case share(UInt64)
     }
 
     package var amount: Amount
-    /// Whether so many may be missing; else so many have to be ready.
+    /// Whether the amount counts instances that may be missing, or else those that must be ready.
     package var isMissing = false
     /// Workloads of one namespace whose budgets have the same group share it; empty for one of its own.
     package var group = ""
 
     package init(_ amount: Amount) { self.amount = amount }
 
-    /// How many of so many may be missing at once.
+    /// How many of `count` instances may be missing at once.
     package func spared(of count: UInt64) -> UInt64 {
         let number: UInt64 =
             switch amount {

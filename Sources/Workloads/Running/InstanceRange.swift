@@ -1,11 +1,11 @@
-// `instances: {least: 2, most: 10, processor: 70%}`: a workload has as many instances as their work takes. Pure.
+// `instances: {least: 2, most: 10, processor: 70%}`: autoscaling of a workload by its instances' usage. Pure.
 
 import Primitives
 
 package struct InstanceRange: Hashable, Sendable {
     /// The target for each instance's average usage.
     package enum Amount: Hashable, Sendable {
-        /// Hundredths of what it reserves.
+        /// A percentage of the instance's reserve.
         case share(UInt64)
         /// Thousandths of a processor, or bytes.
         case each(UInt64)
@@ -15,9 +15,9 @@ package struct InstanceRange: Hashable, Sendable {
     package var most: UInt64 = 0
     package var processor: Amount?
     package var memory: Amount?
-    /// For how long more have to be needed before there are more; nil for never.
+    /// How long more instances must be needed before scaling up; nil for never.
     package var upAfter: MonotonicTime.Duration? = .seconds(0)
-    /// For how long fewer have to be enough before there are fewer; nil for never.
+    /// How long fewer instances must suffice before scaling down; nil for never.
     package var downAfter: MonotonicTime.Duration? = Limits.scaleDownDuration
 
     package init() {}
@@ -27,7 +27,7 @@ package struct InstanceRange: Hashable, Sendable {
 
 extension Limits {
     package static let scaleDownDuration = MonotonicTime.Duration.seconds(300)
-    /// Hundredths: a program may well use more than it reserves.
+    /// In percent: a program may well use more than it reserves.
     package static let rangeShareMaximum: UInt64 = 10_000
 }
 

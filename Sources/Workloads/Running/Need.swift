@@ -1,4 +1,4 @@
-// `needs:`: what has to be before a workload is started. Pure.
+// `needs:`: conditions on other workloads that must hold before a workload is started. Pure.
 
 import Identity
 import Primitives
@@ -37,7 +37,7 @@ package struct Need: Hashable, Sendable {
     package static func circle(among needs: [WorkloadName: [Need]]) -> [WorkloadName]? {
         var settled: Set<WorkloadName> = []
         for start in needs.keys.sorted() where !settled.contains(start) {
-            // The way from `start`, with what is still to be followed of each.
+            // The path from `start`, with each workload's unvisited needs.
             var way: [(name: WorkloadName, rest: [WorkloadName])] = [(start, targets(of: start, in: needs))]
             while let last = way.indices.last {
                 guard let next = way[last].rest.popLast() else {

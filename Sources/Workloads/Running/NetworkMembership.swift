@@ -7,7 +7,7 @@ package struct NetworkMembership: Hashable, Sendable {
     package var network: String
     /// The file gives the name, by `name` or `external`. Otherwise it is made of the project's.
     package var isNamed: Bool
-    /// By which others in this network ask for the service.
+    /// The names by which others in this network ask for the service.
     package var aliases: [String]
     /// False where `x-mesh` has that key, which then is the whole list.
     package var calls = true

@@ -11,21 +11,21 @@ package struct PlacedList: Hashable, Sendable {
         /// The workload's only host; empty if any host may run it.
         package var home: String { placement.home }
         package var version: UInt64 = 0
-        /// With no instances while it is stopped.
+        /// The count is 0 while the workload is stopped.
         package var placement = PlacementSettings()
         package var needs: [Need] = []
         /// Named volumes that it has, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
-        /// Whether anything of it is to run.
+        /// Whether any instance should run.
         package var isWanted: Bool { placement.count != .number(0) }
 
         package init(_ workload: WorkloadName) { self.workload = workload }
     }
 
-    /// The runner's own.
+    /// The name of the runner's host.
     package var host = ""
     package var works: [Work] = []
-    /// Whether the hosts' shared state was heard; else these are those of an earlier time.
+    /// Whether the hosts' shared state has been read; otherwise the list may be stale.
     package var isHeard = false
     /// The last `HostStatus` of each host that was given up since.
     package var formerHosts: [[UInt8]] = []

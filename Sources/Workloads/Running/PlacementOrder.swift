@@ -31,7 +31,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package var isPause = false
 
     package struct Origin: Hashable, Sendable {
-        /// Where it was typed.
+        /// The host where the order was given.
         package var host: String
         /// For each host, the number of the last order from there that went before this one.
         package fileprivate(set) var predecessors: [String: WallTime] = [:]
@@ -51,7 +51,7 @@ package struct PlacementOrder: Hashable, Sendable {
         self.subject = subject
     }
 
-    /// Under which it lies in the state.
+    /// The order's key in the shared state.
     package var key: String {
         switch subject {
         case .run(let spec, _, _): PlacementOrder.key(of: spec.workload)
@@ -63,9 +63,9 @@ package struct PlacementOrder: Hashable, Sendable {
     package static func key(of workload: WorkloadName) -> String { "order:run/\(workload)" }
     package static func key(ofHost host: String) -> String { "order:host/\(host)" }
     package static let keyPrefix = "order:"
-    /// Before the key of an order, for the one that held before the last change of the spec.
+    /// The key prefix for the order that held before the last change of the spec.
     package static let formerPrefix = "former:"
-    /// Of a host that was taken out of the domain: what it said until then counts no more.
+    /// The duty of a host that was removed from the domain: its statements until then no longer count.
     package static let removedDuty = "removed"
 
     package var version: UInt64 {
@@ -88,7 +88,7 @@ package struct PlacementOrder: Hashable, Sendable {
         return origin.predecessors[host].map { $0 < other.issuedAt } ?? true
     }
 
-    /// Whether it says something else than another one, apart from stops, restarts and moves of its home.
+    /// Whether this order differs from another one, apart from stops, restarts and moves of its home.
     package func changesSpec(of other: PlacementOrder) -> Bool {
         guard let new = spec, let old = other.spec else { return subject != other.subject }
         var placement = new.placement
@@ -103,7 +103,7 @@ package struct PlacementOrder: Hashable, Sendable {
 
 /// The hosts that an order is for.
 package enum OrderScope: String, Hashable, Sendable, CaseIterable {
-    /// The one where it was typed.
+    /// Only the host where the order was given.
     case host
     case domain
 }
@@ -164,7 +164,7 @@ extension PlacementOrder {
         try? self.init(body: signed.body)
     }
 
-    /// The one beside an order: whose key has signed it, and by which root.
+    /// The certificate attached to an order, which names the signing key and its root.
     package static func certificate(of bytes: [UInt8]) -> Certificate? {
         try? Certificate(canonical: CBORFields(array: CBOR(canonical: bytes), atMost: 3).bytes(1))
     }

@@ -42,7 +42,7 @@ package struct Preparation: Hashable, Sendable {
         }
     }
 
-    /// Whose directories and steps these are; empty for the runner's own user.
+    /// The user who owns the directories and runs the steps; empty for the runner's user.
     package var user = ""
     package var directories: [Directory] = []
     package var steps: [Step] = []

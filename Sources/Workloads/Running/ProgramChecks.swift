@@ -1,4 +1,4 @@
-// How a runner finds out whether one of several programs does its work, and whether callers are to find the workload. Pure.
+// The health and readiness checks of one of a workload's several programs. Pure.
 
 import Primitives
 
@@ -6,7 +6,7 @@ package struct ProgramChecks: Hashable, Sendable {
     package var program: String
     /// Where it fails, that program alone is started again.
     package var health: HealthCheck?
-    /// Callers find the workload while those of all its programs are well.
+    /// Callers find the workload while the readiness checks of all its programs pass.
     package var readiness: HealthCheck?
 
     package init(program: String, health: HealthCheck?, readiness: HealthCheck?) {
@@ -15,7 +15,7 @@ package struct ProgramChecks: Hashable, Sendable {
         self.readiness = readiness
     }
 
-    /// As its config has it; nil where nothing is asked of it.
+    /// The checks from a program's config; nil if it has none.
     package init?(_ program: WorkloadProgram) {
         guard program.health != nil || program.readiness != nil else { return nil }
         func own(_ check: HealthCheck?) -> HealthCheck? {
@@ -41,7 +41,7 @@ package struct ProgramChecks: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// Whether anybody asks how it is.
+    /// Whether the workload has a health check, or any of its programs has a check.
     package var isChecked: Bool {
         health != nil || programs.contains { $0.health != nil || $0.readiness != nil }
     }

@@ -12,15 +12,15 @@ import Primitives
 package struct ProgramOrder: Hashable, Sendable {
     /// The program and its arguments, byte for byte, as the system takes them.
     package var words: [[UInt8]]
-    /// `NAME=value`: stand before the workload's own.
+    /// `NAME=value`; these override the workload's variables.
     package var environment: [[UInt8]] = []
-    /// Where it begins; nil for where the workload did.
+    /// The working directory; nil for the workload's.
     package var directory: [UInt8]?
-    /// Whether its standard input is a terminal that becomes its own.
+    /// Whether standard input is a terminal that becomes the program's controlling terminal.
     package var hasTerminal = false
     /// A probe to run in place of a program; `words` then only names the process.
     package var probe: ServiceProbe?
-    /// In the files of which of the workload's programs, and as its user; nil for the first's.
+    /// The workload's program whose files and user are used; nil for the first.
     package var program: String?
     /// Which of the workload's programs this is a run of; nil for a further one.
     package var run: String?
@@ -35,8 +35,8 @@ package enum ProgramRequest: Hashable, Sendable {
     case begin
     /// `toGroup`: for all that it has started too, as a terminal sends it.
     case signal(Int32, toGroup: Bool)
-    /// In place of an order: signals are for the run of this program of the workload's that goes on now, and its end is told.
-    /// It doesn't end with the connection.
+    /// Sent instead of an order: attaches to the current run of the named program, to signal it and learn of its end. The program
+    /// doesn't end with the connection.
     case follow(String)
 }
 
@@ -50,7 +50,7 @@ package enum ProgramReport: Hashable, Sendable {
 extension MeshPaths {
     /// In an instance's directory: where its workload takes orders for programs.
     package static let ordersSocketName = "exec.sock"
-    /// How the programs of a workload that has several are: `ProgramStatus`s.
+    /// The file with a `ProgramStatus` for each program of a workload that has several.
     package static let programsName = "programs"
 }
 
@@ -99,7 +99,7 @@ extension ProgramOrder {
                 stopSignal = Int32(try fields.unsigned(Key.stopSignal, "stop signal", in: 1...64))
             }
             guard words.first?.isEmpty == false else { throw .unexpected(field: "words") }
-            // A zero would end a string before its end.
+            // A NUL byte would truncate a C string.
             for text in words + environment + [directory ?? []] where text.contains(0) {
                 throw .unexpected(field: "text")
             }

@@ -5,15 +5,15 @@
 //
 //   idle ── due ──► running ── ended ──► idle, with a pause that doubles, or permanently
 //
-//   One that needs others first is started once they have begun, or have ended with exit code 0.
+//   A program that needs others first is started once they have begun, or have ended with exit code 0.
 //
-//   Once those have ended permanently that `ends` names, all others are asked to end, and after their timeout the workload
-//   ends with what is left. Whoever asks the workload itself to end asks each of them, and none is started again.
+//   Once the programs that `ends` names have ended permanently, all others are asked to end, and after their timeout the workload
+//   ends with what is left. A request to end the workload goes to each program, and none is started again.
 
 import Identity
 import Primitives
 
-/// How one of them is, for people who look.
+/// The state of one program, for display.
 package struct ProgramStatus: Hashable, Sendable {
     package var name: String
     package var isRunning: Bool
@@ -22,14 +22,14 @@ package struct ProgramStatus: Hashable, Sendable {
     /// Since when, in milliseconds since 1970; 0 where nothing was started yet.
     package var since: UInt64
     package var restarts: UInt64
-    /// By wait(2), of its last run.
+    /// The wait(2) status of the last run.
     package var lastEnd: Int32?
 }
 
 package struct ProgramSet: Sendable {
     package enum Order: Hashable, Sendable {
         case start(Int)
-        /// Every one that runs.
+        /// Signal every running program.
         case signal(Int32)
     }
 
@@ -193,7 +193,7 @@ extension WorkloadSpec.Restart {
         waitStatus == 0 || [1, 2, 13, 15].contains(waitStatus)
     }
 
-    /// Before the next start, after so many ends in a row that nobody asked for.
+    /// The pause before a restart, after `failures` unexpected ends in a row.
     package static func pause(after failures: UInt64) -> MonotonicTime.Duration {
         min(Limits.restartPause * (1 << min(max(failures, 1) - 1, 20)), Limits.restartPauseMaximum)
     }
@@ -220,7 +220,7 @@ extension ProgramStatus {
         ).encoded()
     }
 
-    /// Nil for what isn't a list of them.
+    /// Nil if the bytes aren't a list of statuses.
     package static func read(_ bytes: [UInt8]) -> [ProgramStatus]? {
         try? CBOR(canonical: bytes).asArray?.map { item in
             let fields = try CBORFields(array: item, count: 6)

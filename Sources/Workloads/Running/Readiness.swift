@@ -3,10 +3,10 @@
 import Primitives
 
 package enum Readiness: Hashable, Sendable {
-    /// As soon as `health` says that it is well, and for as long.
+    /// Ready while the `health` check passes.
     case healthy
     case check(HealthCheck)
-    /// As long as all of several programs are, by their own checks.
+    /// Ready while all programs pass their own checks.
     case programs
 
     /// The separate check for readiness, if there is one.

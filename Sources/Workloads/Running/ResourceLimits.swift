@@ -1,4 +1,4 @@
-// The most that a workload may take of its host.
+// The limits on a workload's use of its host's resources.
 
 import Primitives
 
@@ -27,7 +27,7 @@ package struct ResourceLimits: Hashable, Sendable {
         (memory, processors, processes) = (sum(\.memory), sum(\.processors), sum(\.processes))
     }
 
-    /// Takes over what the others say.
+    /// Overrides these limits with those that `others` sets.
     mutating func extend(by others: ResourceLimits) {
         if others.memory > 0 { memory = others.memory }
         if others.processors > 0 { processors = others.processors }
@@ -39,10 +39,10 @@ package struct ResourceLimits: Hashable, Sendable {
         ResourceLimits.exceeded + " of \(ResourceLimits.size(memory)) of memory"
     }
 
-    /// How such words begin: a launch ends with them, and its runner knows them by it.
+    /// The prefix of that message. A launch prints the message last, and its runner recognizes it by this prefix.
     package static let exceeded = "exceeded its limit"
 
-    /// `64 MiB`, in the largest unit that says it as it is.
+    /// `64 MiB`, in the largest unit that is exact.
     package static func size(_ bytes: UInt64) -> String {
         for (shift, name) in [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")] as [(UInt64, String)]
         where bytes > 0 && bytes & (1 << shift - 1) == 0 {
@@ -102,7 +102,7 @@ extension ConfigurationGrammar {
 }
 
 extension Limits {
-    /// As docker has it.
+    /// The same minimum as docker's.
     package static let memoryLimitMinimum: UInt64 = 6 << 20
     /// The kernel counts in periods of 100 ms, of which 1 ms is the least.
     package static let processorLimitMinimum: UInt64 = 10

@@ -20,11 +20,11 @@ package enum RunnerRequest: Hashable, Sendable {
     case place([UInt8])
     /// The order about this workload that holds; answered by `order`.
     case order(WorkloadName)
-    /// The one that held before it.
+    /// Asks for the workload's previous order.
     case formerOrder(WorkloadName)
-    /// The next order of all that hold, or that held before, behind this key: answered by `tell`, or `done` at the end.
+    /// Asks for the next current or former order after this key; answered by `tell`, or `done` at the end.
     case orderAfter(String)
-    /// The signed order that held before the one that holds about its workload, signed again.
+    /// Stores a workload's previous order, signed again.
     case placeFormer([UInt8])
     /// Asks for the status of each host of the domain; answered by `hosts`.
     case hosts
@@ -32,8 +32,8 @@ package enum RunnerRequest: Hashable, Sendable {
     case placed
     /// A request about orders and hosts, for the orders of this host alone.
     indirect case own(RunnerRequest)
-    /// The connection is that of the program at the hosts' shared state from now on. Nothing of it is answered; it is
-    /// told what to write there.
+    /// Marks the connection as that of the relay to the hosts' shared state. From now on it gets no answers, only entries to
+    /// write.
     case relay
     /// An entry of the hosts' shared state. An empty key marks the end of the initial entries.
     case told(key: String, value: [UInt8])
@@ -49,10 +49,10 @@ package enum RunnerAnswer: Hashable, Sendable {
     case refused(String, fix: String)
     /// A signed `PlacementOrder`; nil where there is none.
     case order([UInt8]?)
-    /// Their host statuses, and whether each host answers.
+    /// The host statuses, and whether each host answers.
     case hosts([PlacedHost])
     case placed(PlacedList)
-    /// Write this into the hosts' shared state; `beat` is only called out there.
+    /// Write this into the hosts' shared state; `beat` is only broadcast there.
     case tell(key: String, value: [UInt8])
     /// The revision to name in the next `watch`.
     case revision(UInt64)
@@ -87,15 +87,15 @@ package struct ManagedWorkload: Hashable, Sendable {
     package var state: State
     /// The process id of its mesh-launch; 0 if none runs.
     package var process: Int32
-    /// How long it is in this state; of one that waits, until the next start.
+    /// The time in this state; for a waiting instance, the time until its next start.
     package var duration: MonotonicTime.Duration
     /// Starts after the first one.
     package var restarts: UInt64
     /// How its last run ended; empty where none has.
     package var lastEnd: String
-    /// Nil where nobody asks, or nothing runs.
+    /// Nil if there is no check, or nothing runs.
     package var health: Health?
-    /// Which of its instances, from 0 on.
+    /// The instance's number, from 0.
     package var number: UInt32 = 0
     /// Whether the hosts of the domain have decided that it runs here.
     package var isPlaced = false
@@ -104,14 +104,14 @@ package struct ManagedWorkload: Hashable, Sendable {
     /// The instance runs, but is still hidden from callers.
     package var isUnready = false
 
-    /// How many instances there are and why, where that goes by their work; empty for all others.
+    /// How many instances there are and why, for an autoscaled workload; empty for all others.
     package var scale = ""
 
     package var slot: Slot { Slot(workload, number) }
 
     package struct Health: Hashable, Sendable {
         package enum State: String, Sendable {
-            /// No check was well yet, and it still has time.
+            /// No check has passed yet, and the time to start isn't over.
             case starting
             case healthy
             case unhealthy

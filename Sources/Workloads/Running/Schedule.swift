@@ -1,9 +1,9 @@
-// `schedule:`: when a workload is started. Pure: what the clocks of a zone say is an argument.
+// `schedule:`: when a workload is started. Pure: a zone's UTC offset is an argument.
 //
 // Theory of operation
 //
-//   A time of day that comes twice, since clocks are set back, counts once; one that is left out, since they are set
-//   forward, comes as they are. Lines for every hour go by the hours that pass, and know neither.
+//   A time of day that comes twice, since clocks are set back, counts once; a time that is skipped, since they are set forward,
+//   comes at the change. Lines for every hour follow elapsed time, so neither case affects them.
 
 import Primitives
 
@@ -17,9 +17,9 @@ package struct Schedule: Hashable, Sendable {
     package enum Overlap: String, Sendable, CaseIterable {
         /// The start is skipped.
         case forbid
-        /// Another one runs beside it.
+        /// A further run starts beside the current one.
         case allow
-        /// The one that runs is ended first.
+        /// The current run is ended first.
         case replace
     }
 
@@ -29,7 +29,7 @@ package struct Schedule: Hashable, Sendable {
     /// `Europe/Berlin`; nil for the host's own.
     package var zone: String?
     package var overlap = Overlap.forbid
-    /// How late a start may still be, after times that passed while nobody was there; nil for however late.
+    /// How late a missed start may be made up for; nil for no limit.
     package var lateness: MonotonicTime.Duration?
 
     package init() {}
@@ -63,7 +63,7 @@ package struct Schedule: Hashable, Sendable {
 
 extension Schedule {
     private static let day: Int64 = 86_400
-    /// Clocks are never set by more, but where a place moves over the date line.
+    /// The largest clock change, except where a place moves across the date line.
     private static let change: Int64 = 3 * 3_600
 
     private static func next(
@@ -87,7 +87,7 @@ extension Schedule {
         return nil
     }
 
-    /// When the clocks show this; empty where they never do.
+    /// When the local clocks show this time. Unless `isHourly`, a repeated time counts once, and a skipped one at the change.
     private static func moments(_ place: Int64, isHourly: Bool, _ offset: (Int64) -> Int64) -> [Int64] {
         let before = offset(place - day)
         let after = offset(place + day)
@@ -112,13 +112,13 @@ extension Schedule {
     ///
     /// - Parameter key: only `schedule` has `overlap`.
     package mutating func read(_ given: String, of key: String = "schedule") throws(ConfigurationError) {
-        // As word processors have it.
+        // Undo word processors' no-break spaces and dashes.
         let text = String(given.map { $0 == "\u{A0}" ? " " : $0 == "–" ? "-" : $0 })
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { return try take(text) }
         switch parts[0].lowercased().filter({ $0 != "-" && $0 != "_" }) {
         case "at", "cron", "schedule": try take(parts[1])
-        // Before the line, where some crons have it.
+        // Some crons take the zone in front of the line.
         case "crontz", "tz":
             let words = parts[1].split(separator: " ", maxSplits: 1).map(String.init)
             zone = try ConfigurationGrammar.timeZone(words[0])
@@ -172,7 +172,7 @@ extension Schedule {
 }
 
 extension ConfigurationGrammar {
-    /// `Europe/Berlin`, by its letters: whether there is such a zone, the host knows.
+    /// Checks the syntax of a name such as `Europe/Berlin`. Only the host knows whether the zone exists.
     package static func timeZone(_ text: String) throws(ConfigurationError) -> String {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         let isName = parts.allSatisfy { part in

@@ -16,23 +16,23 @@ package struct WorkloadProgram: Hashable, Sendable {
     }
 
     package var name: String
-    /// Empty for what its image says.
+    /// Empty for the image's command.
     package var command: [String]
     /// `NAME=value`, beside the workload's own.
     package var environment: [String] = []
-    /// Seen from where the workload begins; nil for there.
+    /// Relative to the workload's working directory; nil for that directory.
     package var directory: String?
     package var restart = WorkloadSpec.Restart.always
     /// The program's own image settings. Without an image name, it uses the workload's files.
     package var image = ImageSettings()
-    /// Of that image.
+    /// A user of the program's own image.
     package var user = WorkloadConfiguration.User.automatic
     package var needs: [Need] = []
     /// The program only supports the others, and ends with them.
     package var isHelper = false
     /// Where it fails, this program alone is started again.
     package var health: HealthCheck?
-    /// Until it is well, callers don't find the workload.
+    /// Until this check passes, callers don't find the workload.
     package var readiness: HealthCheck?
 
     package init(name: String, command: [String]) {
@@ -63,7 +63,7 @@ extension WorkloadConfiguration {
         image.name.isEmpty && programs.allSatisfy(\.hasImage) ? programs.first : nil
     }
 
-    /// Of the workload and of its programs.
+    /// The images of the workload and of its programs.
     package var images: [ImageSettings] { ([image] + programs.map(\.image)).filter { !$0.name.isEmpty } }
 }
 
@@ -124,7 +124,7 @@ extension WorkloadProgram.Need {
 }
 
 extension WorkloadProgram {
-    /// Keys that say of one program's image what they say of a workload's.
+    /// The image keys that a single program can have, as a workload does.
     package static let imageKeys = [
         "image", "entrypoint", "user", "volumes", "devices", "capabilities", "read-only", "stop-signal",
     ]
@@ -155,7 +155,7 @@ extension WorkloadProgram {
 }
 
 extension ConfigurationGrammar {
-    /// `worker: python3 worker.py`, as a line of a Procfile. A command with what only a shell understands has one.
+    /// `worker: python3 worker.py`, as a line of a Procfile. A command with shell syntax runs in a shell.
     static func program(_ text: String) throws(ConfigurationError) -> WorkloadProgram {
         guard let colon = text.firstIndex(of: ":") else {
             throw ConfigurationError("\"\(text)\" names no program", fix: "write NAME: COMMAND")

@@ -20,20 +20,20 @@ extension WorkloadSpec {
         }
     }
 
-    /// Without it.
+    /// The environment without the images' digests.
     package var ownEnvironment: [String] {
         environment.filter {
             !$0.hasPrefix(WorkloadSpec.appliedName + "=") && !$0.hasPrefix(MeshPaths.orderedImageName + "=")
         }
     }
 
-    /// Pins them: each host then runs these images, and no other ones of their names.
+    /// Pins the digests: each host then runs these images, and no other ones of their names.
     package mutating func orderImages() {
         let images = images
         if !images.isEmpty { environment = ownEnvironment + ["\(MeshPaths.orderedImageName)=\(images.text)"] }
     }
 
-    /// Of its config's images; empty in specs that have the text alone.
+    /// The names of the config's images; empty in specs that have the text alone.
     package var imageNames: [ImageName] {
         (typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
     }

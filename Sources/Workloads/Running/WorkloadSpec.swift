@@ -21,7 +21,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var directory: String
     /// `NAME=value`: variables that the source sets.
     package var environment: [String] = []
-    /// The same, from where it was applied: `PATH`, the language. A change of them alone restarts nothing.
+    /// Variables from where the spec was applied: `PATH`, the language. A change of them alone restarts nothing.
     package var inheritedEnvironment: [String] = []
     package var restart = Restart.always
     /// How long the program may take to end once it is asked to.
@@ -30,15 +30,15 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// Whether its output has a log though its config names none.
     package var keepsLog = false
     package var health: HealthCheck?
-    /// Of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
+    /// The networks of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
     package var networks: [NetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
     package var needs: [Need] = []
-    /// When it is started; else it is kept running.
+    /// When the workload is started. Without a schedule it is kept running.
     package var schedule = Schedule()
     /// When callers are to find it.
     package var readiness: Readiness?
-    /// Of each of several programs that has its own.
+    /// The checks of each program that has its own.
     package var checks: [ProgramChecks] = []
     /// How many instances there are, and where.
     package var placement = PlacementSettings()
@@ -48,7 +48,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var programs: [String] = []
     /// Files, directories and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
     package var paths: [String] = []
-    /// Volumes that are one small file, and come along.
+    /// Volumes that are one small file, and travel with the spec.
     package var files: [CarriedFile] = []
     /// The config in its canonical form, which spares the host that runs it a process; empty where it is to be made there.
     package var compiled: [UInt8] = []
@@ -84,7 +84,7 @@ extension WorkloadSpec {
         static let stopTimeout: UInt64 = 10
         static let preparation: UInt64 = 11
         static let keepsLog: UInt64 = 12
-        /// Even ones from 64 on are passed over by runners that don't know them.
+        /// Runners ignore unknown even keys from 64 on.
         static let health: UInt64 = 64
         static let needs: UInt64 = 66
         static let networks: UInt64 = 238
