@@ -8,35 +8,35 @@ struct DomainKnowledge: Sendable {
     struct KnownHost: Sendable {
         var hostStatus: HostStatus
         var beat: UInt64
-        /// When the beat was last another one, or its host status was first read.
+        /// When the host's heartbeat last changed, or its status was first read.
         var heardAt: MonotonicTime
         /// How many of its heartbeats were heard. After some, its host status is that of its present life.
         var beats = 0
         /// The resource usage of the host's instances, from its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
-        /// When a short silence ended last for which it was taken for dead, or would have been.
+        /// The end of the last short silence for which the host was, or would have been, taken for dead.
         var falseAlarmAt: MonotonicTime?
-        /// Whether it has begun again since its last heartbeat, so that its silence was no false alarm.
+        /// Whether the host has restarted since its last heartbeat, so that its silence was no false alarm.
         var hasRestarted = false
     }
 
     private(set) var hosts: [String: KnownHost] = [:]
     private(set) var specs: [WorkloadName: PlacedSpec] = [:]
-    /// Of those for which each host takes its own.
+    /// The workloads that have an instance on each host.
     private(set) var everywhere: Set<WorkloadName> = []
-    /// Of those whose number goes by their work.
+    /// The autoscaled workloads.
     private(set) var scaled: Set<WorkloadName> = []
-    /// Other hosts that claim a slot, and that ask somebody to take it; the dead ones among them.
+    /// For each slot, the other hosts that have an assignment, and those that made a reservation. Dead hosts are included.
     private(set) var claimants: [Slot: [String]] = [:]
     private(set) var askers: [Slot: [String]] = [:]
     /// The other hosts that were alive at the last decision.
     private(set) var living: Set<String> = []
-    /// Those that are known from the disk, and weren't heard yet. They may run what their host statuses say for longer than others
-    /// that are silent, since this host may be the one that was away.
+    /// Hosts that are known from the disk, and weren't heard yet. Their assignments count for longer than those of other silent
+    /// hosts, since this host may be the one that was away.
     private(set) var absent: Set<String> = []
     /// When a host came or went last.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
-    /// Workloads that may have open slots, for all that has changed since somebody looked.
+    /// Workloads that may have open slots, because of changes since the last check.
     var doubts: Set<WorkloadName> = []
     /// Slots that were seen to serve.
     private(set) var served: Set<Slot> = []
@@ -76,7 +76,7 @@ struct DomainKnowledge: Sendable {
     mutating func take(_ other: HostStatus, at now: MonotonicTime) {
         if let time = forgotten[other.host], other.begun <= time { return }
         guard let known = hosts[other.host] else {
-            // Whether it lives is known once its beat changes; until then it has the benefit of the doubt.
+            // Whether the host lives is known once its beat changes; until then it has the benefit of the doubt.
             hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
             return index(nil, other)
         }
@@ -116,8 +116,8 @@ struct DomainKnowledge: Sendable {
 
     // MARK: Life
 
-    /// Of many hosts each says more rarely that it lives, so that nobody has to hear more than some a second. All know the
-    /// same hosts, and so wait for each other as long as that takes.
+    /// Scales a duration with the number of hosts. With many hosts heartbeats are rarer, which bounds how many a host receives
+    /// each second. All know the same hosts, and so wait for each other accordingly.
     func paced(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
         let most = Limits.heartbeatsPerSecond
         return duration * max(most, UInt64(hosts.count)) / most
@@ -141,8 +141,8 @@ struct DomainKnowledge: Sendable {
         return known.beats == 0 || now >= deadline(of: known)
     }
 
-    /// When it is taken for dead unless it speaks. After a false alarm it has twice the time, so that a link that fails
-    /// again and again starts programs once, and not each time.
+    /// When a silent host is taken for dead. After a false alarm it has twice the time, so that a link that fails again and again
+    /// starts programs once, and not each time.
     private func deadline(of known: KnownHost) -> MonotonicTime {
         let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
         return known.heardAt + paced(Limits.hostSilenceTimeout) * (isUnsteady ? 2 : 1)
@@ -167,7 +167,7 @@ struct DomainKnowledge: Sendable {
 
     mutating func wakeUp(at now: MonotonicTime) { for host in hosts.keys { hosts[host]?.heardAt = now } }
 
-    /// When the next of the living is taken for dead, if it says nothing.
+    /// When the next living host is taken for dead, if it stays silent.
     var nextSilence: MonotonicTime? {
         let next: MonotonicTime? = living.reduce(nil) { next, name in
             .earlier(next, hosts[name].map(deadline))

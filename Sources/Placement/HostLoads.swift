@@ -19,7 +19,7 @@ struct HostLoads {
     }
 
     private var loads: [String: Load] = [:]
-    /// Of the workload that was asked about last: how many each host has.
+    /// Each host's number of instances of the workload that was counted last.
     private var siblings: (workload: WorkloadName, counts: [String: Int])?
 
     init(_ knowledge: DomainKnowledge, _ own: HostStatus) {
@@ -37,7 +37,7 @@ struct HostLoads {
         loads[host, default: Load()].add(spec?.placement.reserve ?? PlacementSettings.Reserve())
     }
 
-    /// Looks how many of the workload's instances each host has, or is asked for.
+    /// Counts each host's assignments and reservations of the workload.
     mutating func count(_ spec: PlacedSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
         guard siblings?.workload != spec.workload else { return }
         var counts: [String: Int] = [:]
@@ -68,7 +68,7 @@ struct HostLoads {
             && (need.processors == 0 || used.processors + need.processors <= host.capacity.processors)
     }
 
-    /// The lowest is the best: by instances, and by how full the host would be.
+    /// A host's sort key, lowest first: its instances of the workload, then how full it would be.
     func order(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
         load.add(spec.placement.reserve)

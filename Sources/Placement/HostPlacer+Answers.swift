@@ -29,17 +29,17 @@ package struct HostAnswer: Hashable, Sendable {
 
     package let host: String
     package let verdict: Verdict
-    /// Of the newest version.
+    /// The host's refusal of the newest version.
     package let refusal: HostStatus.Refusal?
     package let waits: [BudgetWait]
     package var pressure: HostPressure?
 
     package var isStarting: Bool { if case .starts = verdict { true } else { false } }
-    /// Whether it has none of the instances, and may yet take one.
+    /// Whether the host has none of the instances, and may yet take one.
     package var isCandidate: Bool {
         if case .follows(_, let isAlive) = verdict { isAlive } else { verdict == .could }
     }
-    /// Whether it has an instance, or may yet take one.
+    /// Whether the host has an instance, or may yet take one.
     package var isWilling: Bool {
         if case .runs = verdict { true } else { isStarting || isCandidate }
     }
@@ -64,7 +64,7 @@ extension HostPlacer {
         settleCounts(isNewcomer: true, at: now)
     }
 
-    /// By the last decision's knowledge of which hosts live.
+    /// Each host's answer. Hosts count as alive if they were at the last decision.
     package func answers(to name: WorkloadName) -> [HostAnswer] {
         guard let spec = specs[name] else { return [] }
         return allHosts.map { host in

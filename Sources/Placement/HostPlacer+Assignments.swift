@@ -31,7 +31,7 @@ extension HostPlacer {
             if let why = reasonToEnd(slot, claim, launch, at: now) {
                 doubledSince[slot] = nil
                 unstartedSince[slot] = nil
-                // All see that it still runs, until it doesn't.
+                // The assignment stays visible to all hosts until the instance has ended.
                 hostStatus.assignments[slot]?.standing = .ending
                 hostStatus.assignments[slot]?.statedSigns = nil
                 if launch == nil { hostStatus.assignments[slot] = nil }
@@ -51,12 +51,12 @@ extension HostPlacer {
         if let spec = specs[slot.workload], claim.version != spec.version {
             let hasFailed = isInVain(launch, spec)
             let isNext = isTurn(of: slot, launch, spec)
-            // Where none is to be missing, the next one begins elsewhere before this one ends, as with a single one.
+            // If no instance may be missing, the successor starts elsewhere before this one ends, as for a single instance.
             let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
             isLeaving =
                 isNext && launch?.standing == .ready && (spec.mayOverlap || isNeeded)
                 && !facts.volumeWriters.contains(slot.workload) && mayGoElsewhere(slot, spec)
-            // Nothing that works ends for a version whose image or program isn't here.
+            // No working instance ends for a version whose image or program isn't here.
             let isPrepared =
                 !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
             if isNext, !isLeaving, !hasFailed, isPrepared || launch == nil,
@@ -81,8 +81,8 @@ extension HostPlacer {
         return nil
     }
 
-    /// Whether another host is to have the newer version ready before this one ends the older. One where that has failed
-    /// counts: the older one goes on.
+    /// Whether another host is to have the newer version ready before this one ends the older. A host where the newer version has
+    /// failed counts, too, so the older one keeps running.
     private func mayGoElsewhere(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
@@ -93,7 +93,7 @@ extension HostPlacer {
         }
     }
 
-    /// Why a slot isn't to go on here; nil where it is.
+    /// Why a slot should end here; nil if it should go on.
     private mutating func reasonToEnd(
         _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
     ) -> String? {
@@ -176,7 +176,7 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// Other hosts that have a slot and keep it, and live as far as is known, and those where it has run to its end.
+    /// The other hosts that keep a slot and are presumed alive, and those where it has completed.
     private func otherHolders(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = claim(of: slot, by: host) else { return false }
@@ -201,7 +201,7 @@ extension HostPlacer {
         return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
-    /// Whether a host has the better claim: one that stays before one that hands over, and who ran it before.
+    /// Whether `one` wins the slot over `other`: a host that stays beats one that hands over, then the lower epoch wins.
     private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
         func order(_ host: String) -> (Int, UInt64, UInt64) {
             (
@@ -231,7 +231,7 @@ extension HostStatus.Assignment {
 }
 
 extension HostPlacer.Launch {
-    /// As others are told.
+    /// The standing as other hosts are told it.
     fileprivate var claimed: HostStatus.Assignment.Standing {
         switch standing {
         case .ready: .ready

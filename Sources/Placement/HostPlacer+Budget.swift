@@ -9,13 +9,13 @@ import Workloads
 
 extension HostPlacer {
     struct Budget {
-        /// How many may be missing at once, and how many are.
+        /// How many instances may be missing at once, and how many are.
         let spared: UInt64
         let missing: UInt64
         let total: UInt64
     }
 
-    /// Of the workload, and of those that share it; nil where nothing is to stay.
+    /// The budget of the workload and of those that share it; nil if no instance has to stay.
     func budget(of spec: PlacedSpec) -> Budget? {
         guard let budget = spec.placement.budget else { return nil }
         let slots = slots(with: spec)
@@ -27,8 +27,8 @@ extension HostPlacer {
 
     /// Whether this host may take its instance away now: to run it by a newer spec, or because another host is to have it.
     ///
-    /// - Parameter isChange: the same instance begins again at once, and one may always do that: else nothing could ever be
-    ///   changed where none is to be missing, and no other host is there to begin first.
+    /// - Parameter isChange: the same instance restarts at once. One instance may always do that; otherwise no change would be
+    ///   possible where none may be missing and no other host can start first.
     mutating func mayTakeAway(_ slot: Slot, _ spec: PlacedSpec, isChange: Bool, at now: MonotonicTime) -> Bool
     {
         guard let budget = budget(of: spec), isReady(slot, on: hostStatus.host) else {
@@ -64,7 +64,7 @@ extension HostPlacer {
         return [.ready, .leaving, .completed].contains(claim(of: slot, by: host)?.standing)
     }
 
-    /// Whether its host is to take it away as soon as it may, though it is ready.
+    /// Whether a ready instance is to be taken away as soon as its host may.
     private func isGoing(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
         return holders(of: slot).contains { host in

@@ -1,8 +1,8 @@
-// Whose turn it is to change to another version.
+// Decides which instance changes next to another version.
 //
 // Instances change one after the other, each once the new version has shown that it works wherever it runs by then: it is
-// healthy, or has run for a while. So a version that doesn't stay up stops the change, and the others serve on. One that is
-// ill itself has nothing to lose, and doesn't wait.
+// healthy, or has run for a while. So a version that doesn't stay up stops the change, and the others serve on. An instance that
+// is failing itself has nothing to lose, and doesn't wait.
 
 import Identity
 import Primitives
@@ -18,7 +18,7 @@ extension HostPlacer {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
         }
-        // Port relays, which have to follow what they lead to.
+        // Port relays don't wait, since they have to follow their targets.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
         return spec.isForEachHost ? isTurnOfHost(slot, spec) : isTurnOfInstance(slot, spec)
     }
@@ -39,7 +39,7 @@ extension HostPlacer {
         }
     }
 
-    /// Where each host has one, in an order of the hosts that all of them know.
+    /// For a workload on each host, hosts take turns in an order that all of them know.
     private func isTurnOfHost(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: slot)
         return holders(of: slot).allSatisfy { host in
@@ -56,8 +56,8 @@ extension HostPlacer {
         }
     }
 
-    /// Whether an instance that works would be given for a version that has failed wherever it was tried. Of one that was
-    /// tried on a host that is gone since, this one remembers it.
+    /// Whether a working instance would be given up for a version that has failed wherever it was tried. This host remembers such
+    /// a failure even after the host that tried it is gone.
     mutating func isInVain(_ launch: Launch?, _ spec: PlacedSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in

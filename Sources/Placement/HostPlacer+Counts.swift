@@ -1,7 +1,7 @@
-// How many instances there are of workloads whose number goes by their work: one host decides it, and all others follow.
+// The instance count of autoscaled workloads: one host decides it, and all others follow.
 //
-// The first of the living in the workload's order decides, and says the number in its host status. One that takes this over goes
-// on with the number that held before; until it has said one, that holds which others say.
+// The first living host in the workload's ranking decides, and states the number in its host status. A host that takes this over
+// goes on with the number that held before; until it has stated one, the number that others state holds.
 
 import Identity
 import Primitives
@@ -19,7 +19,7 @@ extension HostPlacer {
                 decideCount(name, at: now)
             } else {
                 scalers[name] = nil
-                // Until the host whose part it is has heard of it, too.
+                // Keep stating the count until the deciding host has heard of it, too.
                 if !isNewcomer, statedCount(name, butOwn: true) != nil { hostStatus.counts[name] = nil }
             }
             if let count = statedCount(name) { knowledge.scale(name, to: count) }
@@ -44,7 +44,7 @@ extension HostPlacer {
         hostStatus.counts[name] = HostStatus.Count(number: count, reason: scaler.reason)
     }
 
-    /// Of an instance that is ready, wherever it runs.
+    /// The usage of an instance that is ready, wherever it runs.
     private func usage(of slot: Slot) -> InstanceScaler.Usage? {
         for host in holders(of: slot) {
             guard let standing = claim(of: slot, by: host)?.standing,
@@ -56,7 +56,7 @@ extension HostPlacer {
         return nil
     }
 
-    /// By the first of those who say one.
+    /// The count of the best-ranked host that states one.
     private func statedCount(_ name: WorkloadName, butOwn: Bool = false) -> UInt64? {
         let others = knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
         let stated = (others + (butOwn ? [] : [hostStatus])).filter { $0.counts[name] != nil }
@@ -67,7 +67,7 @@ extension HostPlacer {
 }
 
 extension HostPlacer {
-    /// How many instances there are of a workload and why, for people who look; nil where that doesn't go by their work.
+    /// How many instances a workload has and why, for display; nil unless it is autoscaled.
     package func scale(of name: WorkloadName) -> String? {
         guard let spec = specs[name], spec.isScaled, let range = spec.placement.range else { return nil }
         let reason =

@@ -27,7 +27,7 @@ extension HostPlacer {
         spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
     }
 
-    /// Whether it is to run, and no living host has it or can take it.
+    /// Whether the workload is to run, and no living host has it or can take it.
     func isLost(_ name: WorkloadName) -> Bool {
         guard let spec = specs[name], spec.count > 0, instances(of: spec).isEmpty else { return false }
         return !isPlaceable(Slot(name), spec)

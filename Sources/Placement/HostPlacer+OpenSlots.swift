@@ -1,4 +1,4 @@
-// Slots that nobody has: which host is asked to take them, and whether this one does.
+// Unassigned slots: which host is asked to take them, and whether this one does.
 
 import Identity
 import Primitives
@@ -25,7 +25,7 @@ extension HostPlacer {
         return orders
     }
 
-    /// Of a workload for each host every one takes its own, and asks nobody.
+    /// For a workload on each host, every host takes its own instance without a reservation.
     private mutating func takeOwn() -> [Order] {
         var orders: [Order] = []
         for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
@@ -67,13 +67,13 @@ extension HostPlacer {
         knowledge.doubts = []
     }
 
-    /// Whether another host's claim may be passed over, since its programs end with its lease.
+    /// Whether another host's assignment may be ignored, since its programs end with its lease.
     func isLeased(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
-    /// Whether the slot was served before, so that it has had what it needs: where that is away by now, too, it doesn't
-    /// wait for it. One that is to change, and serves on meanwhile, does.
+    /// Whether the slot was served before, so that its needs were met once. It then doesn't wait for needed workloads that are
+    /// gone, too. A slot that still serves by a former version does wait.
     private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         knowledge.served.contains(slot)
             && !holders(of: slot).contains { claim(of: slot, by: $0)?.version != spec.version }
@@ -81,9 +81,9 @@ extension HostPlacer {
 
     // MARK: Asking
 
-    /// Whether this host is to take a slot now. It asks another one where that is its part.
+    /// Whether this host is to take a slot now. It asks another host if that is its job.
     ///
-    /// - Parameter mayBegin: what it needs is there; the host that asks another one has looked.
+    /// - Parameter mayBegin: the workload's needs are met; a host that makes a reservation has checked them.
     private mutating func isWanted(
         _ slot: Slot, _ spec: PlacedSpec, mayBegin: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
@@ -131,7 +131,7 @@ extension HostPlacer {
         }
         withdraw(slot)
         guard let host = choose(slot, spec, passed, &loads) else {
-            // Those who were passed over may answer by now.
+            // Hosts that were skipped may answer by now.
             if !passed.isEmpty { wake(at: now + Limits.reservationTimeout) }
             return nil
         }
@@ -142,7 +142,7 @@ extension HostPlacer {
         return host
     }
 
-    /// Where it has failed on all hosts, and runs on none, any of them tries it again.
+    /// If the workload has failed on all hosts, and runs on none, any of them tries it again.
     func mayTake(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
         if isFit(host, for: spec) { return true }
         guard hasFailed(spec, on: host), holders(of: slot).isEmpty else { return false }
@@ -151,21 +151,21 @@ extension HostPlacer {
         return isFit(healthy, for: spec) && !livingHosts.contains { isFit($0, for: spec) }
     }
 
-    /// Above that of each claim that is known.
+    /// An epoch above that of every known assignment of the slot.
     private func nextEpoch(of slot: Slot) -> UInt64 {
         let claims = (knowledge.claimants[slot] ?? []).compactMap { claim(of: slot, by: $0)?.epoch }
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
-    /// That of a claim of this host's: above its own from its last life, too. A host that has heard nobody doesn't know which
-    /// one has taken the slot over since: it leaves that one the better claim, and those that began before it.
+    /// The epoch for an assignment of this host: also above its own from before its restart. A host that has heard no other can't
+    /// know which one has taken the slot over, so it yields to that host, and to hosts that started before it.
     private func ownEpoch(of slot: Slot) -> UInt64 {
         max(
             nextEpoch(of: slot), 1 + (formerEpochs[slot] ?? 0),
             knowledge.hasHeardNobody ? hostStatus.begun : 0)
     }
 
-    /// Whether this host finds places for a workload whose own finder is gone.
+    /// Whether this host places a workload once the host that first placed it is gone.
     func isFirst(for workload: WorkloadName) -> Bool {
         let own = HostRanking.rank(hostStatus.host, for: Slot(workload))
         return knowledge.living.allSatisfy {

@@ -25,7 +25,7 @@ package enum WaitReason: Hashable, Sendable {
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(BudgetWait)
 
-    /// Whether it won't pass by itself, as far as can be seen now.
+    /// Whether the wait won't end by itself, as far as can be seen now.
     package var isStuck: Bool {
         switch self {
         case .need(_, .waits(let isStuck)), .need(_, .instance(_, let isStuck)), .trial(_, let isStuck):
@@ -113,7 +113,7 @@ extension HostPlacer {
         }
     }
 
-    /// Without those that are to go to another host.
+    /// The workload's instances, except those that are to go to another host.
     private func lastingInstances(of spec: PlacedSpec) -> [PlacedInstance] {
         guard spec.isWanted else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }

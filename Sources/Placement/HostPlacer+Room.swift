@@ -5,13 +5,13 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// By what the host says of itself; its room is its own matter.
+    /// Whether a host is eligible according to its status. Each host judges its free room itself.
     func isFit(_ host: HostStatus?, for spec: PlacedSpec) -> Bool {
         guard let host, !facts.earlier.isUnaware(host.host, of: spec.workload) else { return false }
         return obstacle(host, spec) == nil && host.refusals[spec.workload]?.version != spec.version
     }
 
-    /// Why a host may not have it; nil where it may.
+    /// Why a host may not run the workload; nil where it may.
     func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Obstacle? {
         if host.duty != .open, !spec.ignoresDuty, !spec.hasData(on: host) { return .duty(host.duty) }
         if !spec.placement.home.isEmpty, spec.placement.home != host.host {

@@ -35,14 +35,14 @@ extension HostPlacer {
             host.reservations.isEmpty
                 && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
         }
-        // All hosts come to the same one.
+        // All hosts choose the same instance.
         guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
             return
         }
         spreading = (slot, now)
     }
 
-    /// An instance that another host would take which has at least two fewer of them.
+    /// An instance that could move to a host with at least two fewer instances of its workload.
     private func surplus(of host: HostStatus) -> Slot? {
         let groups = Dictionary(grouping: host.assignments.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
@@ -65,6 +65,6 @@ extension HostPlacer {
 extension Limits {
     /// The living hosts have to be the same for so long, before work is spread over them.
     package static let steadyDuration = MonotonicTime.Duration.seconds(60)
-    /// Between two looks at whether it is.
+    /// The interval between checks of the spread.
     static let spreadDuration = MonotonicTime.Duration.seconds(5)
 }

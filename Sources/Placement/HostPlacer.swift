@@ -1,27 +1,27 @@
-// Which work a host takes, keeps and ends. Each host decides this for itself, by what all say of themselves. Pure.
+// Which work a host takes, keeps and ends. Each host decides this for itself, from all hosts' statuses. Pure.
 //
 // Theory of operation
 //
-//   A workload's instances are slots. A slot that no living host claims is open, and one host has to find it a place:
-//   the one where it was applied, and later the first of the living in the workload's order. That one knows what all
-//   others have promised, and asks the least loaded. It says so in its host status, ahead of the order itself, so that nobody
-//   else asks, and all count what was asked as taken:
+//   A workload's instances are slots. A slot that no living host claims is open, and one host has to find it a place: the one
+//   where it was applied, and later the first living host in the workload's ranking. That host knows what all others have
+//   promised, and asks the least loaded. It says so in its host status, ahead of the order itself, so that nobody else asks, and
+//   all count what was asked as taken:
 //
 //     open ── one host asks another ──► that one has room, claims the slot and starts it
 //      ▲                │ it refuses, or doesn't answer: the next one is asked
 //      └────────────────┴───── its host says nothing for a while, or gives it up
 //
-//   So from the order to the start updates travel once. Only the asked host decides whether it takes the slot. Where hosts
-//   don't know the same, since updates are under way or the network is in parts, two may be asked, and a slot run twice.
-//   Then the claim of the lower epoch stays, which is the one that ran before, and the others end once that one is
-//   ready. So a cut ends nothing that ran.
+//   So from the order to the start updates travel once. Only the asked host decides whether it takes the slot. Where hosts don't
+//   know the same, since updates are under way or the network is partitioned, two may be asked, and a slot run twice. Then the
+//   assignment with the lower epoch stays, which is the one that ran before, and the others end once that one is ready. So a
+//   partition ends nothing that ran.
 //
-//   Hosts are judged by their heartbeats alone, and by the reader's own clock. What isn't known ends nothing: a spec
-//   is removed by a word that says so, never by being absent.
+//   Hosts are judged by their heartbeats alone, and by the reader's own clock. Missing knowledge ends nothing: a spec is removed
+//   only explicitly, never by being absent.
 //
 //   A host alone is a domain of one: it hears nobody, and so takes every slot itself.
 //
-//   What depends on the number of all slots is done when something changes (`DomainKnowledge`), not at each decision.
+//   Work that depends on the number of all slots is done when something changes (`DomainKnowledge`), not at each decision.
 
 import Identity
 import Primitives
@@ -37,9 +37,9 @@ package struct HostPlacer: Sendable {
         package var details = HostStatus.Details()
         /// The host has just begun to listen: it reports its status, but decides nothing yet.
         package var isNewcomer = false
-        /// Why it can't run some workloads, whatever room it has.
+        /// Why the host can't run some workloads, whatever room it has.
         package var obstacles: [WorkloadName: String] = [:]
-        /// Needs that workloads meet which this placer has no order for.
+        /// Needs that are met by workloads for which this placer has no order.
         package var metNeeds: Set<Need> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
@@ -70,7 +70,7 @@ package struct HostPlacer: Sendable {
         package var standing: Standing
         /// The instance is ready, and has yet to show that its version works.
         package var isOnTrial = false
-        /// Nil for those that are usual with its standing.
+        /// Nil for the default flags of the standing.
         package var signs: InstanceFlags?
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
@@ -80,7 +80,7 @@ package struct HostPlacer: Sendable {
         }
     }
 
-    /// Given again and again, until the launches show that it was done.
+    /// An instruction to the runner. It is repeated until the launches show that it was carried out.
     package enum Order: Hashable, Sendable {
         /// Run it by this version of its spec, in place of another one.
         case start(Slot, epoch: UInt64, version: UInt64)
@@ -89,7 +89,7 @@ package struct HostPlacer: Sendable {
 
     struct OwnReservation: Sendable {
         var madeAt: MonotonicTime
-        /// Since when somebody has had the slot.
+        /// Since when a host has had the slot.
         var settledAt: MonotonicTime?
         /// Hosts that were asked before, and didn't answer.
         var passed: Set<String> = []
@@ -103,21 +103,21 @@ package struct HostPlacer: Sendable {
     var ownReservations: [Slot: OwnReservation] = [:]
     /// Workloads whose order was given here, and that this host has yet to find places for.
     var ordered: Set<WorkloadName> = []
-    /// Since when another host has had what this one runs, too.
+    /// Since when another host has also had each slot that runs here.
     var doubledSince: [Slot: MonotonicTime] = [:]
-    /// Since when a slot has been claimed without a launch that shows it.
+    /// Since when a slot has been assigned without a launch that shows it.
     var unstartedSince: [Slot: MonotonicTime] = [:]
-    /// Since when a slot that others are to miss for a moment is to be taken away here.
+    /// Since when each slot has been due to be taken away here, which leaves it missing for a moment.
     var goingSince: [Slot: MonotonicTime] = [:]
-    /// Workloads that didn't run here, until when they aren't tried again.
+    /// Workloads that failed here, and until when they aren't tried again.
     var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
     /// The last version of each instance with volumes that has failed here, and gone to another host.
     var givenUpVersions: [Slot: UInt64] = [:]
-    /// Of what this host had before it began again.
+    /// The epochs of this host's assignments from before its restart.
     var formerEpochs: [Slot: UInt64] = [:]
     /// Versions that others have tried in vain, and that have worked nowhere yet.
     var failedVersions: [WorkloadName: UInt64] = [:]
-    /// Of workloads whose number of instances this host decides.
+    /// The scalers of workloads whose number of instances this host decides.
     var scalers: [WorkloadName: InstanceScaler] = [:]
     /// The resource usage of this host's instances.
     package var usages: [Slot: InstanceScaler.Usage] = [:]
@@ -125,17 +125,17 @@ package struct HostPlacer: Sendable {
     package internal(set) var held: Set<Slot> = []
     /// Slots that take a lost instance's place, and have yet to start.
     var replacements: Set<Slot> = []
-    /// Of the last decision.
+    /// The facts at the last decision.
     var facts = Facts()
     /// The slot that this host hands over, to spread the work or to relieve itself.
     var spreading: (slot: Slot, since: MonotonicTime)?
-    /// When it looks next whether the work is spread.
+    /// When this host next checks the spread of the work.
     var spreadsAt: MonotonicTime?
-    /// When it may next hand an instance over for its pressure; nil without any.
+    /// When this host may next hand an instance over because of pressure; nil without pressure.
     var shedsAt: MonotonicTime?
     private var awakeAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
-    /// When `decide` has something to say again, if nothing is heard before; each heartbeat may put it off.
+    /// When `decide` is due again, if nothing is heard before; each heartbeat may put it off.
     package var next: MonotonicTime? { .earlier(wakesAt, knowledge.nextSilence) }
 
     /// - Parameter begun: by the wall clock, in milliseconds.
@@ -162,7 +162,7 @@ package struct HostPlacer: Sendable {
 
     /// A host's heartbeat: any other number than before.
     ///
-    /// - Parameter usages: of its instances whose number goes by that.
+    /// - Parameter usages: of its instances that are autoscaled.
     /// - Returns: whether it was taken for dead until now, or hadn't been heard yet.
     @discardableResult
     package mutating func hear(
@@ -171,10 +171,10 @@ package struct HostPlacer: Sendable {
         knowledge.hear(host, beat: beat, usages, at: now)
     }
 
-    /// Between two of this host's heartbeats.
+    /// The interval between two of this host's heartbeats.
     package var heartbeatInterval: MonotonicTime.Duration { knowledge.paced(Limits.heartbeatInterval) }
 
-    /// Lets go of a host, unless it has begun again since.
+    /// Forgets a host, unless it has restarted since `time`.
     package mutating func forget(_ host: String, before time: UInt64) {
         knowledge.forget(host, before: time)
     }
@@ -182,7 +182,7 @@ package struct HostPlacer: Sendable {
     /// Has other hosts take its status once more, though it says the same.
     package mutating func repeatStatus() { hostStatus.number += 1 }
 
-    /// Believes it again.
+    /// Accepts a forgotten host again.
     package mutating func readmit(_ host: String) { knowledge.readmit(host) }
 
     /// Records a host status, unless a newer one is known.
@@ -191,7 +191,7 @@ package struct HostPlacer: Sendable {
         if other.begun != hostStatus.begun {
             formerEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
-        // This host's own, from before its clock was set back.
+        // This host's own status, from before its clock was set back.
         if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
             hostStatus.begun = other.begun + 1
         }
@@ -200,10 +200,10 @@ package struct HostPlacer: Sendable {
     /// Host statuses of all other hosts that were ever heard of.
     package var others: [HostStatus] { knowledge.hosts.values.map(\.hostStatus) }
 
-    /// The same and this one, by their names.
+    /// The statuses of all hosts including this one, sorted by name.
     package var allHosts: [HostStatus] { (others + [hostStatus]).sorted { $0.host < $1.host } }
 
-    /// This one, and those that were alive at the last decision.
+    /// This host, and the hosts that were alive at the last decision.
     var livingHosts: [HostStatus] {
         [hostStatus] + knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
     }
@@ -214,7 +214,7 @@ package struct HostPlacer: Sendable {
 
     // MARK: Decisions
 
-    /// At each heartbeat, be it the own one: who has slept knows nothing of the others, and gives them time to speak.
+    /// Called at each heartbeat, including this host's. After a sleep it knows nothing of the others, and gives them time.
     package mutating func stayAwake(at now: MonotonicTime) {
         if let awakeAt, now - awakeAt > knowledge.paced(Limits.placerSleepDuration) {
             knowledge.wakeUp(at: now)
@@ -271,9 +271,9 @@ package struct HostPlacer: Sendable {
 
 extension Limits {
     package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
-    /// Of others that a host hears; where there are more hosts, each says it more rarely.
+    /// The most heartbeats that a host receives each second. With more hosts, each sends them less often.
     package static let heartbeatsPerSecond: UInt64 = 100
-    /// A host that says nothing for so long is taken for dead. What a cut of 2 s has held up mostly comes in time.
+    /// A host that is silent for this long is taken for dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
     package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
     /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
@@ -285,9 +285,9 @@ extension Limits {
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
     /// A reservation stays for this long after its slot was taken, so that all hosts hear of the assignment first.
     package static let settledAskDuration = MonotonicTime.Duration.seconds(1)
-    /// Of two that run the same, the other one goes on for so long after the first is ready.
+    /// When two hosts run one slot, the loser goes on for this long after the winner is ready.
     package static let doubledDuration = MonotonicTime.Duration.seconds(1)
-    /// A claim without a launch after this time is given up.
+    /// An assignment without a launch after this time is given up.
     package static let unstartedDuration = MonotonicTime.Duration.seconds(10)
     /// A workload that failed here isn't tried again for so long, where others may have it.
     package static let failureRestDuration = MonotonicTime.Duration.seconds(300)

@@ -1,4 +1,4 @@
-// In which order hosts come for a slot: by rendezvous hashing, so that all who know the same hosts say the same.
+// The ranking of hosts for a slot, by rendezvous hashing, so that hosts that know the same hosts agree on it.
 
 import Identity
 import Primitives

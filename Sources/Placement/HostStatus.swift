@@ -13,7 +13,7 @@ package struct HostStatus: Hashable, Sendable {
         case drained
     }
 
-    /// Something that the host runs, or is starting.
+    /// An instance that the host runs, or is starting.
     package struct Assignment: Hashable, Sendable {
         package enum Standing: UInt64, Sendable {
             case starting = 0
@@ -28,12 +28,12 @@ package struct HostStatus: Hashable, Sendable {
 
         /// Rises with each host that takes the slot over.
         package var epoch: UInt64
-        /// Of the spec that it runs by.
+        /// The version of the spec that the instance runs by.
         package var version: UInt64
         package var standing: Standing
         /// The instance is ready, and hasn't run for long enough to show that its version works.
         package var isOnTrial = false
-        /// Nil for the usual ones.
+        /// Nil for the default flags of the standing.
         var statedSigns: InstanceFlags?
         package var signs: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
 
@@ -52,7 +52,7 @@ package struct HostStatus: Hashable, Sendable {
     /// A request to a host to take a slot.
     package struct Reservation: Hashable, Sendable {
         package var host: String
-        /// That its claim gets. Once a claim has it, or a later one, nobody is asked any more.
+        /// The epoch that the assignment gets. An assignment with this epoch or a later one settles the reservation.
         package var epoch: UInt64
     }
 
@@ -74,7 +74,7 @@ package struct HostStatus: Hashable, Sendable {
             }
         }
 
-        /// Of the spec that it is about.
+        /// The version of the refused spec.
         package var version: UInt64
         package var reason: String
         package var kind: Kind
@@ -86,10 +86,10 @@ package struct HostStatus: Hashable, Sendable {
         }
     }
 
-    /// How many instances of a workload there are to be, where that goes by their work and this host decides it.
+    /// The desired instance count of an autoscaled workload, where this host decides it.
     package struct Count: Hashable, Sendable {
         package var number: UInt64
-        /// For people who look.
+        /// The explanation shown to users.
         package var reason: String
 
         package init(number: UInt64, reason: String) {
@@ -99,7 +99,7 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     package var host: String
-    /// When it began to keep this host status, by its wall clock, and how often it has changed it since: the order of host statuses.
+    /// When the host started this status, by its wall clock, and how often it has changed since. The two order a host's statuses.
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = Duty.open
@@ -108,7 +108,7 @@ package struct HostStatus: Hashable, Sendable {
     /// Named volumes that lie here, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
     package var assignments: [Slot: Assignment] = [:]
-    /// Which host is to take a slot, by the word of this one.
+    /// The host that this one asks to take each slot.
     package var reservations: [Slot: Reservation] = [:]
     package var refusals: [WorkloadName: Refusal] = [:]
     package var counts: [WorkloadName: Count] = [:]

@@ -23,7 +23,7 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     package static let ready: InstanceFlags = [.started, .healthy, .settled]
     package static let completed: InstanceFlags = [.started, .succeeded, .settled]
 
-    /// The usual ones, which hosts leave out of their status; hosts of earlier releases state none.
+    /// The default flags, which hosts leave out of their status; hosts of earlier releases state none.
     init(usualFor standing: HostStatus.Assignment.Standing) {
         switch standing {
         case .ready, .leaving: self = .ready

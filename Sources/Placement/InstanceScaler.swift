@@ -1,14 +1,13 @@
-// How many instances a workload has, by what those that there are use. Pure.
+// Decides a workload's instance count from its instances' usage. Pure.
 //
 // Theory of operation
 //
-//   Every 15 s what the instances use on average is held against what each is to use; so many times as it is more, so many
-//   times more instances there are to be. Within a tenth of it nothing changes. Of what was found in the last minutes the
-//   greatest number counts for fewer instances, and the least one for more, so that a short lull ends nothing. That is
-//   Kubernetes' rule.
+//   Every 15 s the instance count is multiplied by the ratio of average usage to target usage. Within a tenth of the target
+//   nothing changes. Scaling down uses the highest result of the last minutes, and scaling up the lowest, so that a short lull
+//   ends nothing. That is Kubernetes' rule.
 //
-//   One that has only just begun has no figure yet. It is taken for idle where more seem to be needed, and for busy where
-//   fewer do: what isn't known never makes a change larger.
+//   An instance that has just started has no figure yet. It is taken for idle where more seem to be needed, and for busy where
+//   fewer do: a missing figure never makes a change larger.
 
 import Primitives
 import Workloads
@@ -28,7 +27,7 @@ package struct InstanceScaler: Sendable {
     }
 
     package private(set) var count: UInt64
-    /// Why there are so many, for people who look.
+    /// The reason for the count, shown to users.
     package private(set) var reason = "their work isn't measured yet"
     /// When it decides next.
     package private(set) var next: MonotonicTime
@@ -53,9 +52,9 @@ package struct InstanceScaler: Sendable {
                 "processor time", range.processor, reserve.processors, usages.map { $0?.processors }),
             Measure("memory", range.memory, reserve.memory, usages.map { $0?.memory }),
         ].compactMap { $0 }
-        // The one that takes the most instances.
+        // The resource that needs the most instances.
         guard let most = measures.max(by: { $0.wanted < $1.wanted }) else {
-            // Nobody is there to be measured: as many as before.
+            // No instance can be measured, so keep the count.
             count = range.clamped(count)
             return
         }
@@ -73,7 +72,7 @@ package struct InstanceScaler: Sendable {
         let before = range.clamped(count)
         count = before
         if wanted > before, let duration = range.upAfter {
-            // Nothing is learned from more than that at once.
+            // A step at most doubles the count or adds four, since a larger one would show nothing more.
             count = min(max(before, recent(duration).min() ?? before), max(before * 2, before + 4))
         } else if wanted < before, let duration = range.downAfter {
             count = min(before, recent(duration).max() ?? before)
@@ -87,7 +86,7 @@ private struct Measure {
     let wanted: UInt64
     let reason: String
 
-    /// Nil where nothing goes by it, or nobody has a figure.
+    /// Nil if the resource has no target, or no instance has a figure.
     init?(_ name: String, _ aim: InstanceRange.Amount?, _ reserve: UInt64, _ usages: [UInt64?]) {
         let aimed: UInt64
         switch aim {
@@ -120,7 +119,7 @@ private struct Measure {
 }
 
 extension InstanceScaler {
-    /// A tenth, and what a tenth is off as a `Double`.
+    /// A tenth, plus a margin for rounding in `Double`.
     fileprivate static let tolerance = 0.1 + 1e-9
 }
 

@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 package struct InstanceStatus: Hashable, Sendable {
-    /// Without its process, file and span.
+    /// The instance without its process, file and duration.
     private var row: ManagedWorkload
     /// When its state began; of one that waits, its next start. By its host's clock.
     private var time: WallTime

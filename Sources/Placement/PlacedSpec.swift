@@ -6,15 +6,15 @@ import Workloads
 
 package struct PlacedSpec: Hashable, Sendable {
     package var workload: WorkloadName
-    /// Another one for each other content.
+    /// Changes whenever the spec's content does.
     package var version: UInt64
     package var placement: PlacementSettings
     /// Named volumes that it has, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
     package var needs: [Need] = []
-    /// How many there are to be now, where their number goes by their work.
+    /// The current desired count of an autoscaled workload.
     var scaled: UInt64?
-    /// Whether nobody wants it any more. A spec that is merely not there ends nothing.
+    /// Whether the workload was removed. A spec that is merely absent ends nothing.
     package var isRemoved = false
     /// Whether it runs on a host that is cordoned or drained, too: mesh's own services of one host do.
     package var ignoresDuty = false
@@ -38,7 +38,7 @@ package struct PlacedSpec: Hashable, Sendable {
         return UInt32(clamping: min(wanted, Limits.instancesMaximum))
     }
 
-    /// Whether the next one may be ready before the last one ends.
+    /// Whether a new instance may be ready before the old one ends.
     var mayOverlap: Bool { count == 1 && mayMove }
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
@@ -48,7 +48,7 @@ package struct PlacedSpec: Hashable, Sendable {
         placement.home == host.host && !volumes.isDisjoint(with: host.volumes)
     }
 
-    /// Whether the number of its instances goes by their work.
+    /// Whether the workload is autoscaled.
     var isScaled: Bool { !isRemoved && placement.range != nil && placement.count != .number(0) }
 
     /// Whether any instance is to run.

@@ -13,7 +13,7 @@ package struct HostPressure: Hashable, Sendable {
     package enum Cause: UInt64, Sendable { case disk, memory }
 
     package var cause: Cause
-    /// False once it has passed, and is only remembered.
+    /// False once the pressure has passed, and is only remembered.
     package var isAcute: Bool
 
     package init(_ cause: Cause, isAcute: Bool) {
@@ -73,7 +73,7 @@ package struct PressureWatch: Sendable {
 
     package private(set) var pressure: HostPressure?
     private var badSince: MonotonicTime?
-    /// The last reading at which it was acute.
+    /// The last reading at which the pressure was acute.
     private var acuteAt: MonotonicTime?
     private var rest = Limits.pressureRestDuration
 

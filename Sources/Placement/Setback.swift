@@ -7,22 +7,22 @@ import Workloads
 
 package struct Setback: Hashable, Sendable {
     package enum Cause: Hashable, Sendable {
-        /// An instance on this host has ended so, and the former version is back.
+        /// An instance on this host has ended as the text describes, and the former version is back.
         case ended(String)
-        /// The same, with the last output of its check.
+        /// Like `ended`, for an unhealthy instance, with the last output of its check.
         case unhealthy(String)
         /// The order was typed on this host while another host changed the workload, too.
         case overridden(by: String)
         /// The order still holds, but this host couldn't look for a newer image.
         case notUpdated(String)
-        /// A host has signed it that was removed meanwhile. Only the hosts that had it by then follow it.
+        /// The host that signed the order has been removed. Only the hosts that had it by then follow it.
         case orphaned
-        /// The same, and the order that the other hosts had is back.
+        /// The order was orphaned, and the order that the other hosts had is back.
         case undone
     }
 
     package var workload: WorkloadName
-    /// Of the order that no longer holds.
+    /// The version of the order that no longer holds.
     package var version: UInt64
     package var cause: Cause
 
@@ -67,7 +67,7 @@ extension Setback {
 }
 
 extension HostPlacer {
-    /// Those that living hosts tell of.
+    /// The setbacks that living hosts report.
     package var setbacks: [(host: String, setback: Setback)] {
         livingHosts.sorted { $0.host < $1.host }.flatMap { host in host.setbacks.map { (host.host, $0) } }
     }

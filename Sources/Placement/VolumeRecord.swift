@@ -7,19 +7,19 @@ package struct VolumeRecord: Hashable, Sendable {
     /// How the backups of a volume have gone. Times are in seconds since 1970, and 0 for never.
     package struct Backups: Hashable, Sendable {
         package var time: UInt64 = 0
-        /// When one was last restored, to see that it can be.
+        /// When a backup was last restored as a test.
         package var trialTime: UInt64 = 0
         /// When this host found backups that another volume of the name has left. The schedule counts from then.
         package var foundTime: UInt64 = 0
-        /// When the service was last started on a restored one, and passed its checks.
+        /// When the service was last started on a restored backup, and passed its checks.
         package var startTime: UInt64 = 0
-        /// A hash of the place and the key that all this is about.
+        /// A hash of the backups' location and key.
         package var location = ""
         /// The id of the repository that was found there; empty before that, and in records of earlier releases.
         package var repository = ""
         /// Whether the trouble came after the backup was made. Another backup wouldn't help then.
         package var isMade = false
-        /// Why the last one failed; empty where it didn't.
+        /// Why the last backup failed; empty where it didn't.
         package var trouble = ""
 
         package init() {}
@@ -34,7 +34,7 @@ package struct VolumeRecord: Hashable, Sendable {
 
     /// As `NAMESPACE/NAME`. A copy has all volumes that share a service, from one moment.
     package var volumes: [String]
-    /// Of the order by which the data was written. Data of a higher epoch is newer, whatever the clocks say.
+    /// The epoch of the order by which the data was written. Data of a higher epoch is newer, whatever the clocks say.
     package var epoch: UInt64
     /// The host that a copy came from; empty for a volume.
     package var source = ""

@@ -12,15 +12,15 @@
 import Primitives
 
 package struct Incident: Hashable, Sendable {
-    /// The manager that opened it, and that one's number for it.
+    /// The manager that opened the incident, and that manager's number for it.
     package let origin: String
     package let number: UInt64
     package let trouble: Trouble
     package let since: WallTime
     package var end: WallTime?
-    /// Of a doubtful incident: when the lost host's runner had begun.
+    /// For a doubtful incident: when the lost host's runner had begun.
     package var suspectedRunnerStart: UInt64?
-    /// Messages that each receiver has got: 1 after that of the beginning, 2 after that of the end.
+    /// Messages that each receiver has got: 1 after the opening message, 2 after the closing one.
     var told: [String: UInt64] = [:]
 
     package init(origin: String, number: UInt64, _ trouble: Trouble, since: WallTime) {
@@ -96,7 +96,7 @@ package struct AlertLedger: Hashable, Sendable {
 
     private func hasSeen(_ incident: Incident) -> Bool { seen[incident.origin] ?? 0 >= incident.number }
 
-    /// Two parts of a cut may each have opened an incident for one trouble.
+    /// Two sides of a partition may each have opened an incident for one trouble.
     private mutating func joinTwins() {
         var (joined, open): ([Incident], [String: Int]) = ([], [:])
         for incident in incidents.sorted(by: { ($0.since, $0.id) < ($1.since, $1.id) }) {
@@ -172,7 +172,7 @@ package struct AlertLedger: Hashable, Sendable {
         incidents[index].told.merge([message.receiver.id: message.isEnd ? 2 : 1], uniquingKeysWith: max)
     }
 
-    /// The next living manager tries it.
+    /// Passes the delivery on to the next living manager.
     package mutating func failed(_ message: AlertMessage, _ view: View) {
         guard duties[message.receiver.id]?.host == view.host,
             let next = view.managers.first(where: { $0 > view.host }) ?? view.managers.first,

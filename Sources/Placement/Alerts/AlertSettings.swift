@@ -10,7 +10,7 @@ package struct AlertReceiver: Hashable, Sendable {
     package let form: Form
     /// The URL of the hook, or of the mail server.
     package let address: String
-    /// Of mail.
+    /// The recipients of mail.
     package var recipients: [String] = []
     /// `token`, `user`, `password`, `from`, `tls`.
     package var options: [String: String] = [:]
@@ -74,7 +74,7 @@ package struct AlertReceiver: Hashable, Sendable {
 
 package struct AlertSettings: Hashable, Sendable {
     package var receivers: [AlertReceiver] = []
-    /// When they were applied, and later than that of the settings which they replace. 0 before the first.
+    /// When these settings were applied; always later than those they replace. 0 before the first.
     package var time = WallTime(seconds: 0)
 
     package init() {}
@@ -105,6 +105,6 @@ extension Trouble {
 
 extension Limits {
     package static let alertReceiversMaximum = 16
-    /// Of the file of the settings, and of that of the status.
+    /// The size limit for the settings file and for the status file.
     package static let alertFileBytesMaximum = 1 << 20
 }

@@ -5,15 +5,15 @@ import Workloads
 
 package struct AlertStatus: Hashable, Sendable {
     package var ledger = AlertLedger()
-    /// Of this host's last `ManagerRecord`.
+    /// The revision of this host's last `ManagerRecord`.
     package var revision: UInt64 = 0
-    /// Of the settings that the runner follows.
+    /// The time of the settings that the runner follows.
     package var settingsTime = WallTime(seconds: 0)
     /// Living managers that have these settings.
     package var senders: [String] = []
     /// Living managers that lack them.
     package var behind: [String] = []
-    /// Of all hosts, as this one knows them.
+    /// The troubles of all hosts, as this one knows them.
     package var troubles: [Trouble] = []
     /// Why this host's last delivery to a receiver has failed, by the receiver's id.
     package var failures: [String: String] = [:]

@@ -73,6 +73,6 @@ package struct HostReport: Hashable, Sendable {
 }
 
 extension Limits {
-    /// Of one host.
+    /// The most troubles that one host reports.
     package static let reportedTroublesMaximum = 64
 }

@@ -7,9 +7,9 @@ package struct HistoryEntry: Hashable, Sendable {
         case start, end, health, move, change, refusal, host, trouble, alert
     }
 
-    /// Of the last time, where the event was repeated.
+    /// The time of the last occurrence, if the event was repeated.
     package var time: WallTime
-    /// Of the first time. With the name it identifies the entry.
+    /// The time of the first occurrence. With the name it identifies the entry.
     package var first: WallTime
     package var count: UInt64 = 1
     /// A `Kind`, or one of a later release.
@@ -47,7 +47,7 @@ package struct HistoryEntry: Hashable, Sendable {
 
     package var identity: Identity { Identity(first: first, name: name) }
 
-    /// Last output may differ, since they often hold a time or a process id.
+    /// The last output may differ, since it often holds a time or a process id.
     func repeats(_ other: HistoryEntry) -> Bool {
         (kind, name, instance, text) == (other.kind, other.name, other.instance, other.text)
             && (kind != Kind.refusal.rawValue || output == other.output)
@@ -90,7 +90,7 @@ extension WallTime {
 }
 
 extension String {
-    /// With an ellipsis where it has more bytes.
+    /// Truncates the text with an ellipsis if it has more than `limit` bytes.
     func cut(to limit: Int) -> String {
         guard utf8.count > limit else { return self }
         var scalars = String.UnicodeScalarView(unicodeScalars.prefix(limit))
@@ -100,6 +100,6 @@ extension String {
 }
 
 extension Limits {
-    /// Of an entry's text, and of its output.
+    /// The size limit for an entry's text, and for its output.
     package static let historyTextBytesMaximum = 400
 }

@@ -4,11 +4,11 @@ import Identity
 import Workloads
 
 package struct SpecDifference: Hashable, Sendable {
-    /// Those that need another start of the program.
+    /// The changes that need a restart of the program.
     package private(set) var fixed: [String]
     /// The changed keys, and all else that a running program can follow.
     package private(set) var names: [String]
-    /// Whether its sidecar has to take something over.
+    /// Whether the running sidecar has to apply a change.
     package let isLive: Bool
 
     /// - Parameter hasStaleFiles: a secret or config on the disk has another content than the new spec wants. Only that tells
@@ -55,7 +55,7 @@ extension WorkloadSpec {
         ownEnvironment.filter { !$0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
     }
 
-    /// All but those of other projects' services in its networks.
+    /// The configured names, except those of other projects' services in its networks.
     fileprivate func ownNames(of configuration: WorkloadConfiguration) -> [KnownName] {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }

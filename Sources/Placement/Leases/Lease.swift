@@ -5,9 +5,9 @@
 //   Orders propose a home, and may be stale or contradict each other. The lease alone decides whether a host may write.
 //
 //   The home sends a request each second. It holds the lease for `leaseDuration` from the sending of a request that a majority of
-// the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the former holder
-// has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two hosts never
-// hold the lease together. Each host measures durations on its own clock, and never compares clocks.
+//   the voters has granted. A voter grants to another host only `leaseWaitDuration` after its last grant, or once the former
+//   holder has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two hosts
+//   never hold the lease together. Each host measures durations on its own clock, and never compares clocks.
 //
 //   A voter's promise is on the disk before its answer leaves. It never returns to a lower epoch, so overtaken data stays idle.
 //
@@ -18,13 +18,13 @@ import Primitives
 
 package struct Lease: Sendable {
     package struct Facts: Sendable {
-        /// By this host's order.
+        /// The term according to this host's order.
         package var term: LeaseTerm
         /// Whether a program that depends on the lease has a process here.
         package var isRunning = false
         /// Other hosts that answer.
         package var living: Set<String> = []
-        /// Those of them that have stored the voters of this term, and so could become voters.
+        /// The living hosts that have stored the voters of this term, and so could become voters.
         package var ready: Set<String> = []
         /// Hosts that a person has declared off. Majorities are counted without them.
         package var off: Set<String> = []

@@ -73,7 +73,7 @@ package struct LeaseMessage: Hashable, Sendable {
     package var sender: String
     package var origin: LeaseOrigin
     package var term: LeaseTerm
-    /// The newest that the sender knows.
+    /// The newest voters that the sender knows.
     package var voters: LeaseVoters
     /// Tells the holder's runner from its predecessors. Answers repeat it.
     package var run: UInt64

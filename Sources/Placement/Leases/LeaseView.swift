@@ -14,13 +14,13 @@ package struct LeaseView: Sendable {
         case stale(home: String)
     }
 
-    /// The newest that any of the hosts knows.
+    /// The newest voters that any of the hosts knows.
     package let voters: LeaseVoters
     /// The voters that answer.
     package let answering: [String]
     package let isHeld: Bool
     package let verdict: Verdict
-    /// The highest that any of the hosts has voted for.
+    /// The highest epoch that any of the hosts has voted for.
     package let epoch: UInt64
 
     /// - Parameters:

@@ -37,7 +37,7 @@ package struct OrderReaders: Sendable {
 
     /// Verified, by their keys in the store.
     private(set) var readers: [String: Reader] = [:]
-    /// As they came. A record can come before the trust bundle that has its root.
+    /// The records as received. A record can come before the trust bundle that has its root.
     private var heard: [String: [UInt8]] = [:]
     private var heardBytes = 0
 
@@ -97,7 +97,7 @@ extension OrderTrust {
             && bundle.root(of: certificate) != nil
     }
 
-    /// Nil unless a key has signed it that the domain stands by.
+    /// Nil unless the record is signed by a key that the domain trusts.
     func record(_ bytes: [UInt8], context: SignedBytes.Context, at now: WallTime)
         -> (body: [UInt8], certificate: Certificate)?
     {
@@ -111,6 +111,6 @@ extension OrderTrust {
 }
 
 extension Limits {
-    /// Beyond it, records that don't verify aren't kept for later.
+    /// Beyond this size, records that don't verify aren't kept for later.
     static let readerRecordsBytesMaximum = 1 << 20
 }

@@ -5,9 +5,10 @@ import Identity
 import Primitives
 
 extension OrderSealing {
-    /// Of a status: a seal for each workload, of `[ [the text's number, text] ]`. Passed over by hosts that don't know it.
+    /// The status's key for sealed texts: a seal for each workload, of `[ [the text's number, text] ]`. Passed over by hosts that
+    /// don't know it.
     private static let textsKey: UInt64 = 182
-    /// Of one status. The texts of further ones stay sealed.
+    /// The most seals opened in one status. The texts of further ones stay sealed.
     private static let sealsMaximum = 256
     private static let placeholder = "the reason is sealed"
 
@@ -58,7 +59,7 @@ extension OrderSealing {
 }
 
 extension HostStatus {
-    /// Visits them in the same order on every host.
+    /// Visits the private texts in the same order on every host.
     fileprivate mutating func changePrivateTexts(
         _ owner: (String) -> WorkloadName?, _ change: (WorkloadName?, inout String) -> Void
     ) {

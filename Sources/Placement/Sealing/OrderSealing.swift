@@ -18,7 +18,7 @@ import Workloads
 package struct OrderSealing {
     /// The store's last value under a key, without its content.
     private struct Stored {
-        /// Of the order in it, or else of its outline.
+        /// The time of the value's order, or else of its outline.
         var issuedAt: WallTime?
         /// Nil for plain text.
         var hints: Set<[UInt8]>?
@@ -28,12 +28,12 @@ package struct OrderSealing {
     }
 
     package var earlier = EarlierHosts() { didSet { if earlier != oldValue { isOutdated = true } } }
-    /// When `repairs` has something to say though nothing has changed.
+    /// When `repairs` is due though nothing has changed.
     package private(set) var next: MonotonicTime?
 
     private let sealer: Sealer
     private var own: [ReaderKey] = []
-    /// Those of `own` that are operator's keys, and that the domain stands by.
+    /// The operator's keys in `own` that the domain trusts.
     private var signers: [ReaderKey] = []
     private var readers = OrderReaders()
     private var trust: OrderTrust?
@@ -111,7 +111,7 @@ package struct OrderSealing {
         }
     }
 
-    /// For those that may read a workload's orders.
+    /// Seals content for the keys that may read a workload's orders.
     func seal(_ content: [UInt8], about name: WorkloadName?) -> [UInt8] {
         sealer.seal(content, for: readers.of(name).map(\.key))
     }
@@ -219,7 +219,7 @@ package struct OrderSealing {
                 !entry.isReadable || earlier.needPlainText(of: name)
                 || readers.of(name).contains { !hints.contains($0.hint) }
         }
-        // Of two different orders `OrderDisputes` chooses.
+        // `OrderDisputes` chooses between two different orders.
         guard isWrong || entry.hints != nil && entry.outline == nil, let held,
             let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
             entry.issuedAt ?? order.issuedAt == order.issuedAt
@@ -229,8 +229,8 @@ package struct OrderSealing {
 }
 
 extension Limits {
-    /// Between the turns of two hosts.
+    /// The interval between the turns of two hosts.
     static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
-    /// Between two repairs of one key by one host, where hosts don't know the same.
+    /// The pause between two repairs of one key by one host, where hosts don't know the same.
     static let sealPauseDuration = MonotonicTime.Duration.seconds(1)
 }

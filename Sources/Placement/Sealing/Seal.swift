@@ -36,7 +36,7 @@ package struct SealKey: Sendable {
             .open(nonce: 0, associatedData: [], ciphertext: sealed)
     }
 
-    /// Of the readers that a seal names.
+    /// The hints of the readers that a seal names.
     static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
         return Set(fields.understood(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
@@ -78,7 +78,7 @@ package final class Sealer {
 extension X25519PublicKey {
     fileprivate static let hintBytes = 16
 
-    /// By which a reader finds its entry in a seal.
+    /// The hash by which a reader finds its entry in a seal.
     var hint: [UInt8] { BLAKE2b.hash(bytes, count: X25519PublicKey.hintBytes) }
 }
 
