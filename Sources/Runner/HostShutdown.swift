@@ -1,4 +1,4 @@
-// Whether the host, or all services of the user, are about to end: then who runs by the runner's unit would be killed
+// Whether the host, or all services of the user, are about to end: then the processes in the runner's unit would be killed
 // without being asked.
 
 import CLinuxShims

@@ -55,12 +55,12 @@ final class Runner {
     var history: HistoryState
     var alerting: Alerting
     var troubles: HostTroubles
-    /// For the orders of this host alone.
+    /// The placer for the orders of this host alone.
     let own: Placing
-    /// For the domain's; nil where this host takes no part in one.
+    /// The placer for the domain's orders; nil where this host takes no part in one.
     var placing: Placing?
     var nodeNotice = NodeNotice()
-    /// The connection of the program at the hosts' shared state.
+    /// The connection of the relay to the hosts' shared state.
     var relay: UInt64?
     var sources: [UInt64: Source] = [:]
     private var lastToken: UInt64 = 0
@@ -82,7 +82,7 @@ final class Runner {
     var handsOverUntil: MonotonicTime?
     /// Whether it ends as soon as all workloads have.
     private var isClosing = false
-    /// When a runner that keeps nothing ends; nil while it keeps something, or is asked.
+    /// When an idle runner exits; nil while it manages a workload or serves a client.
     private var idleUntil: MonotonicTime?
     /// Whether memory for work that is done has been given back.
     private var isLean = false
@@ -121,7 +121,7 @@ final class Runner {
 
     // MARK: The loop
 
-    /// Until nothing is kept any more, or somebody ends the runner; what runs goes on.
+    /// Runs until no workload is managed any more, or the runner is told to end. Running programs go on.
     func run() {
         recall()
         var tokens = [UInt64](repeating: 0, count: 64)
@@ -181,7 +181,7 @@ final class Runner {
         case .signals?:
             var signal = mesh_signal()
             while mesh_read_signal(signals, &signal) == 0 {}
-            // Alone it may go: the next one takes over. A host that ends has no next one.
+            // If only the runner ends, the next one takes over. When the host shuts down, there is no next one.
             if handsOverUntil == nil, HostShutdown.isNear {
                 beginHandOver(at: MonotonicTime.current())
             } else {
@@ -247,7 +247,7 @@ final class Runner {
         if process != nil { volumeUses.note(known.spec.volumes, at: WallTime.current()) }
         if process == nil { recordLoss(of: name) }
         let end = process == nil ? files.end(of: name.workload) : nil
-        // Another host may run by now what the domain had placed here.
+        // By now another host may run the instances that the domain had placed here.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {

@@ -1,4 +1,4 @@
-// The process of mesh-runner: its arguments, its way into the background, and that there is one of it.
+// The process of mesh-runner: its arguments, how it detaches, and the lock that allows only one runner.
 
 import CLinuxShims
 import Glibc
@@ -105,7 +105,7 @@ package enum RunnerProgram {
 
     // MARK: The background
 
-    /// Ends once a runner serves, or with what kept it from it.
+    /// Exits once a runner serves, or with the error that prevented it.
     private static func detach() -> Never {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { exit(failure) }
@@ -125,7 +125,7 @@ package enum RunnerProgram {
         exit(byte == 1 ? 0 : failure)
     }
 
-    /// As after a login, whatever the limits are of whoever came first.
+    /// As after a login, regardless of the limits of the process that started the runner.
     private static let standing = mesh_standing(
         open_files: 1024, address_space: .max, data: .max, file_size: .max, processor_seconds: .max,
         processes: .max, nice: 0)
@@ -183,7 +183,7 @@ package enum RunnerProgram {
 }
 
 extension MeshPaths {
-    /// This user's, by the environment.
+    /// This user's paths, from the environment.
     fileprivate static func of(isUsable: (String) -> Bool) -> MeshPaths {
         func variable(_ name: String) -> String? {
             getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }

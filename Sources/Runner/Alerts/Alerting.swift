@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 struct Alerting {
-    /// How this host gets on with one receiver.
+    /// The state of this host's deliveries to one receiver.
     struct Channel {
         var running: (process: pid_t, message: AlertMessage)?
         var failures: UInt64 = 0

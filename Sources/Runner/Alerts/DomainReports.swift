@@ -4,9 +4,9 @@ import Placement
 import Primitives
 
 struct DomainReports {
-    /// For this host's next heartbeat.
+    /// The report for this host's next heartbeat.
     var own: HostReport?
-    /// By the last heartbeat of each host. Hosts of earlier releases have none.
+    /// The report from the last heartbeat of each host. Hosts of earlier releases have none.
     private(set) var heard: [String: HostReport] = [:]
     /// Hosts of which any heartbeat has come.
     private(set) var beating: Set<String> = []
@@ -19,7 +19,7 @@ struct DomainReports {
         CBOR.array([.text(ManagerRecord.keyPrefix + host), .bytes(record)]).encoded()
     }
 
-    /// False for a key that is somebody else's.
+    /// False for a key that belongs to neither history nor alerts.
     mutating func take(_ key: String, _ value: [UInt8]) -> Bool {
         guard key.hasPrefix(HistoryPage.keyPrefix) || key.hasPrefix(ManagerRecord.keyPrefix) else {
             return false
@@ -28,7 +28,7 @@ struct DomainReports {
         return true
     }
 
-    /// - Parameter report: the part of the heartbeat that is one.
+    /// - Parameter report: the part of the heartbeat that holds the report.
     mutating func hear(_ report: CBOR?, of host: String) {
         guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return }
         beating.insert(host)

@@ -69,7 +69,7 @@ struct DomainWatch {
         return view
     }
 
-    /// A short cut is no loss. A host that has handed its work over, or wasn't heard since this one began, may be booting.
+    /// A short partition is no loss. A host that has handed its work over, or wasn't heard since this one began, may be booting.
     private static func timeout(with hostStatus: HostStatus, isHeard: Bool) -> MonotonicTime.Duration {
         hostStatus.duty == .drained
             ? Limits.rebootDuration : isHeard ? Limits.lossDuration : Limits.bootDuration
@@ -92,8 +92,8 @@ struct DomainWatch {
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
     }
 
-    /// After a cut a manager's record may come before its heartbeat. Until that comes, the two hosts would take the duties from
-    /// each other again and again, and each would tell again of the other's loss.
+    /// After a partition a manager's record may come before its heartbeat. Until that comes, the two hosts would take the duties
+    /// from each other again and again, and each would tell again of the other's loss.
     private mutating func awaitsHeartbeat(
         _ view: AlertLedger.View, _ managers: DomainManagerKeys, at now: MonotonicTime
     ) -> Bool {
@@ -105,8 +105,8 @@ struct DomainWatch {
         return revisions.values.contains { $0.cameAt.map { now - $0 < Limits.hostSilenceTimeout } == true }
     }
 
-    /// The troubles of a silent host go on. That of a service of the domain is over only once an instance serves: it may be on
-    /// its way to another host, or given up by all.
+    /// The troubles of a silent host go on. The trouble of a service of the domain is over only once an instance serves: it may
+    /// be on its way to another host, or given up by all.
     private func isUnknown(_ trouble: Trouble, _ view: AlertLedger.View, _ placing: Placing) -> Bool {
         guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.specs[name] != nil else {
             return trouble.kind != .hostLost && view.silent[trouble.host] != nil
@@ -137,8 +137,8 @@ struct DomainWatch {
 }
 
 extension Limits {
-    /// A host that is taken for dead is told as lost after so long: as a rule, after a shutdown or a drain, and where this host
-    /// hasn't heard it since its own start.
+    /// A host that is taken for dead is reported as lost after these times: by default, after a shutdown or a drain, and where
+    /// this host hasn't heard it since its own start.
     static let lossDuration = MonotonicTime.Duration.milliseconds(1_500)
     static let rebootDuration = MonotonicTime.Duration.seconds(300)
     static let bootDuration = MonotonicTime.Duration.seconds(30)

@@ -53,7 +53,7 @@ struct HostTroubles {
         return found
     }
 
-    /// A failure's own words are left out: they may hold the password of a repository.
+    /// A failure's message is left out: it may hold the password of a repository.
     private func backups(_ host: String, _ placings: [Placing]) -> [Trouble] {
         var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, WallTime.current())
         for placing in placings {

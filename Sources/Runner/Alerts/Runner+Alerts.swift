@@ -127,6 +127,6 @@ extension Runner {
 }
 
 extension Limits {
-    /// Between two tries of one host at one receiver.
+    /// The longest pause between a host's attempts to reach one receiver.
     static let alertPauseMaximum = MonotonicTime.Duration.seconds(5)
 }

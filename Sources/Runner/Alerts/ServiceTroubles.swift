@@ -14,7 +14,7 @@ struct ServiceTroubles {
     private struct Watch {
         var kind: Trouble.Kind
         var text: String
-        /// The time that it has to be well.
+        /// How long the workload has to be well before its trouble ends.
         var calm = Limits.calmDuration
         /// The version that has failed; another one needs no longer than usual.
         var version: UInt64?

@@ -1,4 +1,4 @@
-// Where the launch of a process takes orders: its instance's directory, known by the record that lies there.
+// Finds the socket where a launch takes orders. Its instance's directory is recognized by the record in it.
 
 import Glibc
 import Identity
@@ -12,7 +12,7 @@ struct InstanceSearch {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// Nil before it has begun.
+    /// The path of the launch's socket for orders; nil before the launch has started.
     mutating func orders(of process: pid_t) -> String? {
         if let path = found[process] { return path }
         // Root's launches for other users have directories of their own.
@@ -35,7 +35,7 @@ struct InstanceSearch {
         return nil
     }
 
-    /// Of a file in its instance's directory.
+    /// The path of a file in the launch's instance directory.
     mutating func path(_ name: String, of process: pid_t) -> String? {
         guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return nil }
         return orders[...end] + name

@@ -35,13 +35,13 @@ struct RunningCheck {
             throw failure
         }
         output = ends[0]
-        // The program's end waits where it is full, as programs expect.
+        // The program's end of the pipe blocks when it is full, as programs expect.
         _ = fcntl(ends[1], F_SETFL, 0)
         let request = ProgramRequest.begin.encoded()
         mesh_send(connection, request, request.count, [file, null, ends[1], ends[1]], 4)
     }
 
-    /// False once nothing more comes.
+    /// Reads the available output; false once no more can come.
     mutating func listen() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 4096)
         while true {
@@ -74,7 +74,7 @@ struct RunningCheck {
             .map { String(String(decoding: $0, as: UTF8.self).prefix(200)) }
     }
 
-    /// Ends what still runs of it.
+    /// Kills the check's remaining processes.
     func end() {
         let request = ProgramRequest.signal(SIGKILL, toGroup: true).encoded()
         mesh_send(connection, request, request.count, nil, 0)

@@ -1,4 +1,4 @@
-// The socket at which `mesh` asks: whoever isn't the runner's own user or root is not heard.
+// The socket for requests from `mesh`. Only the runner's own user and root are served.
 
 import Glibc
 import Identity
@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 enum RunnerSocket {
-    /// The caller holds the runner's lock: what lies there is a dead one's.
+    /// The caller holds the runner's lock: an existing socket belongs to a dead runner.
     static func listen(at path: String) throws(RunnerFailure) -> Int32 {
         unlink(path)
         guard let socket = Socket.listening(at: path, backlog: 64, isBlocking: false) else {
@@ -32,7 +32,7 @@ struct ClientConnection {
     let socket: Int32
     private var incoming: [UInt8] = []
 
-    /// Nil where nobody is there, or one who may not ask.
+    /// Nil if no client is waiting, or the client isn't permitted.
     static func accept(from listener: Int32) -> ClientConnection? {
         guard let (socket, _) = Socket.accept(from: listener) else { return nil }
         guard Socket.peerIsOwnUserOrRoot(socket) else {
@@ -44,7 +44,7 @@ struct ClientConnection {
 
     private init(socket: Int32) { self.socket = socket }
 
-    /// The requests that have come; nil where the client has gone, or isn't one.
+    /// The requests that have come; nil where the client has gone, or doesn't speak the protocol.
     mutating func requests() -> [RunnerRequest]? {
         while true {
             guard let piece = Socket.receive(from: socket) else { return nil }
@@ -65,7 +65,7 @@ struct ClientConnection {
         return requests
     }
 
-    /// False where the client doesn't take it: one that is asleep holds nobody up for longer than a second.
+    /// False if the client doesn't take the answer. A stalled client blocks the runner for a second at most.
     func send(_ answer: RunnerAnswer) -> Bool {
         Socket.send(LengthPrefix.frame(answer.encoded()), to: socket, waiting: 1_000)
     }

@@ -1,5 +1,4 @@
-// The canonical form of a config that came with its order, beside the config, where mesh-launch looks for it before it has
-// one made.
+// Stores the canonical form from an order beside its config, where mesh-launch looks before it has the config compiled.
 
 import Glibc
 import Identity

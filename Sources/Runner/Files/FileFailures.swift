@@ -1,4 +1,4 @@
-// The runner's words for failures with its files.
+// The runner's messages for failures with its files.
 
 import Glibc
 import SystemIO

@@ -10,7 +10,7 @@ import Workloads
 
 struct HostAgentProcess {
     private var process: pid_t?
-    /// When one that has ended is started again.
+    /// When an agent that has ended is started again.
     private var startsAt: MonotonicTime?
     private var nextCheckAt = MonotonicTime(nanoseconds: 0)
 

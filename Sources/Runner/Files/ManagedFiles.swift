@@ -27,7 +27,7 @@ struct ManagedFiles {
     /// The instance that a name means here.
     var number: UInt32 = 0
 
-    /// The same for one instance.
+    /// The files of the instance with this number.
     func at(_ number: UInt32) -> ManagedFiles { ManagedFiles(paths: paths, number: number) }
 
     func directory(_ name: WorkloadName) -> String {
@@ -65,18 +65,18 @@ struct ManagedFiles {
         rmdir("\(paths.managedDirectory)/\(name.namespace)")
     }
 
-    /// Keeps the wait status of a run that is followed by no other; nil for one that has begun.
+    /// Stores the wait status of a final run; pass nil when a run has started.
     func note(_ waitStatus: Int32?, of name: WorkloadName) {
         let path = directory(name) + "/end"
         guard let waitStatus, let boot = ManagedFiles.boot else {
             unlink(path)
             return
         }
-        // Where there is no room, it runs again once another runner begins.
+        // If the disk is full, the next runner starts the instance again.
         try? FileBytes.replace(path, with: Array("\(waitStatus) \(boot)".utf8))
     }
 
-    /// How it ended, since the host began.
+    /// How the instance ended, if it did so since the host booted.
     func end(of name: WorkloadName) -> ProcessEnd? {
         let text = FileBytes.read(directory(name) + "/end", limit: 64, followsLink: false).map {
             String(decoding: $0, as: UTF8.self)
@@ -93,14 +93,14 @@ struct ManagedFiles {
         }
     }
 
-    /// All that was wanted; what can't be read is told and left alone.
+    /// Loads all stored instances. Unreadable ones are reported and left alone.
     func load(printError: (String) -> Void) -> [Known] {
         var found: [Known] = []
         for namespace in FileBytes.names(in: paths.managedDirectory) {
             for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
                 let path = "\(paths.managedDirectory)/\(namespace)/\(name)/wish"
                 if var known = ManagedFiles.read(path) {
-                    // The part behind the point, which no name has, counts from 1.
+                    // The suffix after the dot counts from 1. No workload's name has a dot.
                     let parts = name.split(separator: ".")
                     if parts.count == 2, let number = UInt32(parts[1]), number > 1 {
                         known.number = number - 1

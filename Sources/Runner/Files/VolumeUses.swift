@@ -20,7 +20,7 @@ struct VolumeUses {
         noted = members.compactMapValues(\.asUnsigned)
     }
 
-    /// A program that has them begins, or has ended.
+    /// Notes that a program with these volumes starts or has ended.
     mutating func note(_ volumes: [String], at time: WallTime) {
         guard !volumes.isEmpty else { return }
         for volume in volumes { noted[volume] = UInt64(clamping: time.seconds) }
@@ -67,7 +67,7 @@ struct VolumeUses {
         }
     }
 
-    /// Another one once a volume has come or gone, or was filled again.
+    /// A value that changes when a volume has come or gone, or was filled again.
     static func stamp(_ paths: MeshPaths) -> [Int] {
         let directory = paths.volumesDirectory
         return FileBytes.names(in: directory).flatMap { space -> [Int] in

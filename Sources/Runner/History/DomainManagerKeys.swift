@@ -8,9 +8,9 @@ import Workloads
 
 struct DomainManagerKeys {
     private(set) var own: ManagerKey?
-    /// Of the other hosts, verified.
+    /// The other hosts' verified records.
     private(set) var records: [String: ManagerRecord] = [:]
-    /// As they came. A record can come before the trust bundle that has its root.
+    /// The records as received. A record can come before the trust bundle that has its root.
     private var heard: [String: [UInt8]] = [:]
     private var trust: OrderTrust?
 

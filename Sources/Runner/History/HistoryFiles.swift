@@ -77,7 +77,7 @@ struct HistoryFiles {
 
     // MARK: The store
 
-    /// All of it is about to be read.
+    /// The whole store is about to be read.
     mutating func enterStore(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]

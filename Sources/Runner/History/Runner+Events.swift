@@ -23,7 +23,7 @@ extension Runner {
         history.files.add(HistoryEntry(kind, "", text, details: details, at: WallTime.current()))
     }
 
-    /// Before the supervisor hears of it.
+    /// Call this before the supervisor hears of the start.
     func recordStart(of entry: InstanceSupervisor.Kept) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
@@ -33,12 +33,12 @@ extension Runner {
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
-    /// Before the supervisor hears of it.
+    /// Call this before the supervisor hears of the end.
     ///
     /// - Parameter said: its last line of output.
     func recordEnd(_ end: ProcessEnd, of slot: Slot, said: String = "") {
         guard let entry = supervisor.kept[slot] else { return }
-        // They came before the end, and may be its cause.
+        // Refused calls came before the end, and may be its cause.
         recordRefusedCalls()
         let reason = entry.phase.process.flatMap { history.reasons.removeValue(forKey: $0) }
         var details = end.details

@@ -94,7 +94,7 @@ extension Runner {
         }
     }
 
-    /// All that is read from files, or changes by time alone.
+    /// Checks everything that is read from files, or changes by time alone.
     private func look(at now: MonotonicTime) {
         history.nextCheckAt =
             now + (placing != nil || alerting.isOn ? Limits.troubleDuration : Limits.troubleDuration * 5)
@@ -156,7 +156,7 @@ extension Runner {
             else { continue }
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
-                // Of a launch that an earlier runner has started, the ends so far are on record.
+                // For a launch that an earlier runner has started, the ends so far are on record.
                 let known = history.programEnds[process]?[program.name] ?? (waitsFor(process) ? 0 : ends)
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }

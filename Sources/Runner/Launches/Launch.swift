@@ -66,7 +66,7 @@ struct Launch {
         Launch.give("can't execute \(program): \(String(cString: strerror(errno)))")
     }
 
-    /// From 0 on; the directories of further instances count from 2 on, behind a point.
+    /// From 0 on; the directories of further instances count from 2 on, after a dot.
     private func instanceNumber(of name: WorkloadName) -> Int {
         let directory = files.directory(name).split(separator: "/").last ?? ""
         let number =
@@ -81,14 +81,14 @@ struct Launch {
         let directory = "\(paths.managedChangesDirectory(name))/\(instanceNumber(of: name))"
         let left =
             "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
-        // Aside at once: the next one of the name begins without them.
+        // Move the changes aside at once, so that the next instance of the name starts without them.
         guard rename(directory, "\(paths.imageChangesDirectory)/\(left)") == 0 else { return }
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
-        // Nobody's child, since nobody waits for it.
+        // Detached, since no process waits for it.
         ChildProcess.forkDetached { become(mesh: [MeshPaths.orphanedChangesSubcommand], with: places) }
     }
 
-    /// Starts one of `mesh`'s commands, whose complaints go to the runner's log.
+    /// Starts one of `mesh`'s commands, whose errors go to the runner's log.
     func run(mesh words: [String], with variables: [String], parentDeathSignal: Int32? = nil) -> pid_t? {
         ChildProcess.fork(parentDeathSignal: parentDeathSignal) { become(mesh: words, with: variables) }
     }

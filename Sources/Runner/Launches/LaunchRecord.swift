@@ -30,7 +30,7 @@ struct LaunchRecord: Equatable {
         begun = String(decoding: fields[19] + [UInt8(ascii: " ")] + boot.prefix(36), as: UTF8.self)
     }
 
-    /// Always as long, so that it finds room on a full disk where one has been before.
+    /// The length is fixed, so that a record can overwrite an earlier one on a full disk.
     private var content: [UInt8] {
         let text = Array("\(process) \(begun)".utf8)
         return text + [UInt8](repeating: UInt8(ascii: " "), count: max(0, 95 - text.count)) + [

@@ -10,7 +10,7 @@ enum Output {
 
     static func path(in directory: String) -> String { directory + "/output" }
 
-    /// For the next run, which adds to it; a long one is put aside first.
+    /// Opens the file for the next run to append to. A long file is rotated first.
     static func open(in directory: String) -> Int32 {
         let path = path(in: directory)
         var status = stat()
@@ -20,7 +20,7 @@ enum Output {
 
     /// The last output of the program or of its mesh-launch, which may explain why the program ended.
     static func lastOutput(of name: WorkloadName, _ files: ManagedFiles) -> String {
-        // Each of several instances writes to the first log that was free. That of an ended one closes with mesh's line.
+        // Each of several instances writes to the first log that was free. An ended instance's log closes with mesh's line.
         let directory = files.paths.outputDirectory(name)
         let logs = FileBytes.names(in: directory).filter { Int($0) != nil }.map {
             "\(directory)/\($0)/\(MeshPaths.outputName)"

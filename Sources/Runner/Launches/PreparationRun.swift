@@ -37,7 +37,7 @@ struct PreparationRun {
         if !preparation.laterSteps.isEmpty { runLater(account) }
     }
 
-    /// In a process that is nobody's child, since the caller becomes the launch that it waits for.
+    /// Runs the later steps in a detached process, since the caller becomes the launch that they wait for.
     private func runLater(_ account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
         ChildProcess.forkDetached {
@@ -53,7 +53,7 @@ struct PreparationRun {
         }
     }
 
-    /// The steps of a launch that its own processes start.
+    /// The helper processes that a launch starts before its program.
     private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap", "init"]
 
     /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
@@ -100,7 +100,7 @@ struct PreparationRun {
         }
     }
 
-    /// Only what was just made, so that nothing of others is given away.
+    /// Use this only on a newly made directory, so that no other user's files change their owner.
     private func give(_ path: String, _ mode: UInt32, _ account: (user: uid_t, group: gid_t)?) {
         if let account { lchown(path, account.user, account.group) }
         chmod(path, mode_t(mode))

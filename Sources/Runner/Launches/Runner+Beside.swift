@@ -41,7 +41,7 @@ extension Runner {
     private func mayRun(_ new: WorkloadSpec, beside old: WorkloadSpec) -> Bool {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
-        // A program of the host may have any of its files to itself, which only its config can rule out.
+        // A program of the host may need exclusive use of any file there, which only its config can rule out.
         if old.imageNames.isEmpty || !old.programs.isEmpty { return new.placement.budget?.spared(of: 1) == 0 }
         // With the same image the next start takes over the files that this one has changed.
         let next = Set(new.imageNames.compactMap { new.images[$0] })

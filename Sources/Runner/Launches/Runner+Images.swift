@@ -62,7 +62,7 @@ extension Runner {
         }
     }
 
-    /// Whether the images are here now, `noteMissingImages` sees.
+    /// `noteMissingImages` checks whether the images are here now.
     func fetchEnded(_ name: WorkloadName) {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         ChildProcess.wait(for: process)
@@ -77,7 +77,7 @@ extension Runner {
 }
 
 extension WorkloadSpec {
-    /// The one that it was applied with; nil where this host doesn't have that.
+    /// The image that the spec was applied with; nil where this host doesn't have that.
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
         let digest = images[name]
         return ([paths.imageFile(name)] + (digest.map { [paths.imageFile(name, pinned: $0)] } ?? [])).lazy

@@ -5,8 +5,8 @@
 //   starting ── a check is well ──► healthy ── so many in a row aren't ──► unhealthy ── one is well ──► healthy
 //       └──────────── none was, and its time is over ─────────────────────────▲
 //
-//   While it starts it is asked more often, so that whoever waits for it hears of it soon, and failures don't count. What
-//   can't be asked, since its launch has no room or is another version's, is neither well nor ill.
+//   A starting program is checked more often, so that waiters learn of its health soon, and failures don't count. A check that
+//   can't run, since the launch has no room or is of another version, neither passes nor fails.
 
 import Primitives
 import Workloads

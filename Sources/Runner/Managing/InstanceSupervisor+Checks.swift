@@ -9,7 +9,7 @@ extension InstanceSupervisor {
     package enum Question: Hashable, Sendable {
         case health
         case readiness
-        /// The same of one of several programs.
+        /// The same checks for one of several programs.
         case healthOf(String)
         case readinessOf(String)
 
@@ -65,7 +65,7 @@ extension InstanceSupervisor.Kept {
         }
     }
 
-    /// That of the workload, or of the program that is worst; nil where nobody asks.
+    /// The worst health among the workload and its programs; nil if there are no checks.
     package var standing: ManagedWorkload.Health? {
         var worst = health?.health
         for check in spec.checks {

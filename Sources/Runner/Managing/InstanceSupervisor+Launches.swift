@@ -8,7 +8,7 @@ import Workloads
 extension InstanceSupervisor {
     struct Launches {
         var all: [Slot: HostPlacer.Launch] = [:]
-        /// When one of them is another by time alone.
+        /// When a launch's state next changes by time alone.
         var next: MonotonicTime?
     }
 
@@ -27,7 +27,7 @@ extension InstanceSupervisor {
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
             case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
-            // A stopped one is kept for people who look, and for what it has changed in its image.
+            // A stopped instance is kept for display, and for its changes to its image's files.
             case .idle where !entry.isWanted: continue
             case .idle(let due): describe(idle: entry, startsAgain: due != nil, &launch)
             }
@@ -89,6 +89,6 @@ extension Limits {
     package static let startedDuration = MonotonicTime.Duration.milliseconds(200)
     /// A new version whose program has run for so long has proved itself, where no check says so earlier.
     package static let provingDuration = MonotonicTime.Duration.seconds(5)
-    /// A program that has ended so often in a row is another host's to try, if there is one.
+    /// After this many ends in a row, another host tries the program, if there is one.
     static let failuresBeforeMove = 3
 }

@@ -13,14 +13,14 @@ extension InstanceSupervisor {
         instances(of: name).first { $0.isPredecessor && $0.isWanted }
     }
 
-    /// Nothing starts or ends by it.
+    /// Moves an instance to another slot, without starting or ending anything.
     mutating func renumber(_ slot: Slot, to other: Slot) {
         guard var entry = kept.removeValue(forKey: slot) else { return }
         entry.slot = other
         kept[other] = entry
     }
 
-    /// Ends those whose successors have proved themselves.
+    /// Ends the predecessors whose successors have proved themselves.
     mutating func endPredecessors(at now: MonotonicTime) -> [Order] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Order] in
             let successor = launches(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]

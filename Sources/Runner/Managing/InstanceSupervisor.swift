@@ -7,9 +7,9 @@
 //    ▲                 │                           │
 //    └──── ended ──────┴───────────────────────────┘
 //
-//   A program that ends by itself is started again after a pause, which doubles with each end in a row, so that one
-//   that always ends at once costs next to nothing. One that ran for longer than the longest pause begins again.
-//   What was ended on purpose starts again without a pause, if at all.
+//   A program that ends by itself is started again after a pause, which doubles with each end in a row, so that one that always
+//   ends at once costs next to nothing. A run that lasts longer than the longest pause resets the pause. A program that was ended
+//   on purpose starts again without a pause, if at all.
 
 import Identity
 import Primitives
@@ -19,9 +19,9 @@ package struct InstanceSupervisor: Sendable {
     package enum Order: Hashable, Sendable {
         case start(Slot)
         case signal(Slot, process: Int32, isLast: Bool)
-        /// Nothing of it runs any more, and its directory goes.
+        /// The instance no longer runs: remove its directory.
         case remove(Slot)
-        /// Ask whether it does its work, and say `checked`.
+        /// Run a check, and report its result with `checked`.
         case check(Slot, process: Int32, of: Question = .health)
         /// The check that runs has taken too long.
         case abandonCheck(Slot, of: Question = .health)
@@ -32,7 +32,7 @@ package struct InstanceSupervisor: Sendable {
     }
 
     package enum Phase: Hashable, Sendable {
-        /// `due`: when it is started; nil where nobody wants that.
+        /// `due`: when the instance is started; nil if no start is wanted.
         case idle(due: MonotonicTime?)
         case running(process: Int32, since: MonotonicTime)
         /// `killAt`: nil once SIGKILL was sent.
@@ -69,7 +69,7 @@ package struct InstanceSupervisor: Sendable {
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
         package fileprivate(set) var lastEnd: ProcessEnd?
-        /// Of the process that runs.
+        /// The checks of the running process.
         package fileprivate(set) var watches: [Question: HealthWatch] = [:]
         package fileprivate(set) var isForgotten = false
         /// The instance has a schedule, and runs once more without waiting for it.
@@ -137,7 +137,7 @@ package struct InstanceSupervisor: Sendable {
         for (question, watch) in before where entry.watches[question]?.check == watch.check {
             entry.watches[question] = watch
         }
-        // No check would say it any more.
+        // Without a readiness check, nothing else would mark the instance as ready.
         return hadReadiness && spec.readiness == nil ? [.tell(slot, process: process, isReady: true)] : []
     }
 
@@ -262,7 +262,7 @@ package struct InstanceSupervisor: Sendable {
         else { return [] }
         defer { kept[name] = entry }
         let isOver = entry.watches[question]?.finish(answer, at: now) == true
-        // Each time, since another sidecar may have taken over.
+        // Report readiness after every check, since another sidecar may have taken over.
         let isAsked =
             entry.spec.readiness != nil
             && (question.isReadiness || entry.readiness == nil && question == .health)
@@ -316,7 +316,7 @@ package struct InstanceSupervisor: Sendable {
         return [.check(name, process: process, of: question)]
     }
 
-    /// When `orders` has something again.
+    /// When `orders` is next due.
     package var next: MonotonicTime? {
         kept.values.reduce(nil) { next, entry in
             switch entry.phase {
@@ -343,7 +343,7 @@ extension InstanceSupervisor.Kept {
         return now + WorkloadSpec.Restart.pause(after: UInt64(failures))
     }
 
-    /// For people who look.
+    /// The instance's state, for display.
     package func report(at now: MonotonicTime) -> ManagedWorkload {
         var duration = now - changedAt
         let state: ManagedWorkload.State

@@ -9,9 +9,9 @@ package enum ProcessEnd: Hashable, Sendable {
     /// The launch ended while no runner was there to see it.
     case unseen
     case notStarted(String)
-    /// The runner has ended it, since it didn't do its work.
+    /// The runner ended the launch because it was unhealthy.
     case unhealthy(String)
-    /// The kernel has ended it, since it wanted more than its limit.
+    /// The kernel killed the program because it exceeded its limit.
     case exceeded(String)
 
     /// - Parameter waitStatus: of wait(2), whose macros can't be seen from Swift.
@@ -26,7 +26,7 @@ package enum ProcessEnd: Hashable, Sendable {
         self = signal == 0 ? .exited(code: waitStatus >> 8 & 0xFF, said: said) : .killed(signal: signal)
     }
 
-    /// As a program ends that has done its work, or was asked to end: SIGHUP, SIGINT, SIGPIPE, SIGTERM.
+    /// Whether the program finished its work, or was asked to end: SIGHUP, SIGINT, SIGPIPE, SIGTERM.
     package var isClean: Bool {
         switch self {
         case .exited(let code, _): code == 0

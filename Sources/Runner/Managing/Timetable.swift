@@ -7,13 +7,13 @@ import Workloads
 package struct Timetable: Sendable {
     private struct Entry: Sendable {
         var schedule: Schedule
-        /// Up to here all times were followed, or left out.
+        /// All scheduled times up to this one were run or skipped.
         var last: WallTime
         var next: WallTime?
     }
 
     private var entries: [WorkloadName: Entry] = [:]
-    /// By which a clock may be put back without times coming again.
+    /// How far a clock may be set back without repeating scheduled times.
     private static let timeout = MonotonicTime.Duration.seconds(3_600)
 
     package init() {}
@@ -37,10 +37,10 @@ package struct Timetable: Sendable {
 
     package func next(of name: WorkloadName) -> WallTime? { entries[name]?.next }
 
-    /// Of all of them.
+    /// The earliest next time of all workloads.
     package var next: WallTime? { entries.values.compactMap(\.next).min() }
 
-    /// Whose time has come since this was last asked.
+    /// The workloads that have become due since the last call.
     package mutating func due(at now: WallTime, _ offset: Schedule.ZoneOffset) -> [WorkloadName] {
         var due: [WorkloadName] = []
         for (name, entry) in entries {
@@ -57,10 +57,10 @@ package struct Timetable: Sendable {
 // MARK: - Starting them
 
 extension InstanceSupervisor {
-    /// How many may run beside each other.
+    /// How many extra runs may run beside each other.
     private static let extrasMaximum: UInt32 = 16
 
-    /// Behind all numbers that a placer gives out.
+    /// A free slot beyond all numbers that a placer gives out.
     func freeExtra(of name: WorkloadName) -> Slot? {
         let first = UInt32(Limits.instancesMaximum)
         return (first..<first + InstanceSupervisor.extrasMaximum).map { Slot(name, $0) }.first {

@@ -9,7 +9,7 @@ final class DescribedDevices {
     private var files: [String] = []
     private var answers: [String: DeviceEdits] = [:]
 
-    /// Why a device can't be had here; nil where it can.
+    /// Why a device is unavailable here; nil if it is available.
     func obstacle(to name: String, _ paths: MeshPaths) -> String? {
         let now = paths.deviceDirectories.flatMap { directory in
             FileBytes.names(in: directory).sorted().map { file -> String in

@@ -20,7 +20,7 @@ struct Leases {
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
     /// Whether orders have changed since the leases were tended.
     var isOutdated = false
-    /// After a record couldn't be written.
+    /// When to try again after a record couldn't be written.
     private var savesAt = MonotonicTime(nanoseconds: 0)
     private var outbox: [CBOR] = []
     fileprivate var inbox: [(name: WorkloadName, message: LeaseMessage)] = []

@@ -10,7 +10,7 @@ struct NodeNotice {
     /// Nil before the node was told of one, or of none.
     private var told: Zone??
 
-    /// Nothing where it knows. A node that isn't there is told at the next decision; it keeps what it is told.
+    /// Does nothing if the node knows the zone. An absent node is told at the next decision; a node keeps what it is told.
     mutating func tell(_ zone: Zone?, _ paths: MeshPaths) {
         guard told != .some(zone) else { return }
         guard let socket = Socket.connected(to: paths.topicsSocket, isBlocking: false) else { return }

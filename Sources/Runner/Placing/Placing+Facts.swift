@@ -59,7 +59,7 @@ extension Placing {
         }
     }
 
-    /// Why this host can't run it, whatever room it has.
+    /// Why this host can't run the spec, whatever room it has.
     func obstacle(to spec: WorkloadSpec) -> String? {
         guard names.contains(where: { $0.matches(spec.workload) }) else {
             return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"

@@ -1,8 +1,8 @@
 // A new version that fails before it has proved itself is replaced by the former one, with no operator at hand.
 //
-// `mesh apply` signs that way back beforehand: the former order, numbered directly behind the new one. The host on which an instance
-// fails puts it in force, and all others follow it as they do any order. Once an instance has proved the version, `mesh apply`
-// sends its order again with a later number, which ends the fallback. So a proof wins over a failure in another part of a cut.
+// `mesh apply` signs that way back beforehand: the former order, numbered directly behind the new one. The host on which an
+// instance fails puts it in force, and all others follow it as they do any order. Once an instance has proved the version, `mesh
+// apply` sends its order again with a later number, which ends the fallback. So a proof wins over a failure across a partition.
 
 import Identity
 import Placement

@@ -29,7 +29,7 @@ extension Runner {
 }
 
 extension ProcessEnd {
-    /// Without the words of the program and of its health check.
+    /// Without the output of the program and of its health check.
     fileprivate var withoutOutput: String {
         switch self {
         case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text
@@ -40,6 +40,6 @@ extension ProcessEnd {
 }
 
 extension Limits {
-    /// In one host's status; of further ones the other hosts know the claims alone.
+    /// The most instances shown in one host's status. For further ones, other hosts know only the assignments.
     static let shownInstancesMaximum = 500
 }

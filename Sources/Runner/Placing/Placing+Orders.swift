@@ -9,7 +9,7 @@ import Workloads
 extension Placing {
     func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }
 
-    /// Of all orders that hold or held before, by their keys in the store.
+    /// The next current or former order after `key`, sorted by their keys in the store.
     func order(after key: String) -> (key: String, value: [UInt8])? {
         allKeys.filter { $0 > key }.min().flatMap { next in bytes(of: next).map { (next, $0) } }
     }
@@ -101,7 +101,7 @@ extension Placing {
             if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
                 let own = try? trust.current().bundle.id, other != own
             {
-                // Of a domain that this host has left.
+                // An order of a domain that this host has left.
                 files.remove(key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes

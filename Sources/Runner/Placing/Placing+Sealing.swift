@@ -14,7 +14,7 @@ struct SealWatch {
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     /// By the files of their certificates.
     fileprivate var keys: [String: ReaderKey] = [:]
-    /// Those for which this host's status was sealed.
+    /// The readers for which this host's status was sealed.
     fileprivate var readers: Set<Certificate> = []
 }
 

@@ -19,9 +19,9 @@ struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
     fileprivate static let beatKey = "beat"
 
-    /// When all of it was read, and replicas have had a moment to meet; nil before.
+    /// When the whole store was read, and replicas have had a moment to meet; nil before.
     fileprivate(set) var heardAt: MonotonicTime?
-    /// The last one of each other host, of those that were given up, too.
+    /// The last status of each other host, including hosts that were given up.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
     fileprivate(set) var beatsAt = MonotonicTime(nanoseconds: 0)
     /// When the host's programs and volumes are looked at next.
@@ -71,7 +71,7 @@ extension Placing {
         isOutdated = true
     }
 
-    /// - Parameter key: empty once all that stood there at the beginning was told.
+    /// - Parameter key: empty once all initial entries were delivered.
     func hear(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
         guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
         guard !reports.take(key, value) else { return }
@@ -134,11 +134,11 @@ extension Placing {
         store?.hasHeardBeat = true
     }
 
-    /// Says that this host lives, where that is due.
+    /// Sends this host's heartbeat, if it is due.
     func beat(at now: MonotonicTime) {
         guard var store else { return }
         defer { self.store = store }
-        // Hosts come to beat together, so that each wakes once for all.
+        // Hosts align their heartbeats, so that each wakes once for all of them.
         let slack = store.hasHeardBeat ? Limits.heartbeatInterval / 4 : .milliseconds(0)
         store.hasHeardBeat = false
         guard store.beatsAt <= now + slack else { return }

@@ -12,7 +12,7 @@ extension Placing {
             })
     }
 
-    /// Without what can't be read.
+    /// Decodes the usages, and skips unreadable entries.
     static func usages(_ item: CBOR?) -> [Slot: InstanceScaler.Usage] {
         guard let items = item?.asArray else { return [:] }
         var usages: [Slot: InstanceScaler.Usage] = [:]

@@ -27,11 +27,11 @@ final class Placing {
 
     /// By their keys.
     var orders: OrderDisputes.Held = [:]
-    /// Those that held before the last change of each spec, for `mesh rollback`.
+    /// The orders that held before the last change of each spec, for `mesh rollback`.
     var formerOrders: [String: [UInt8]] = [:]
     /// The part of each order that the placer decides by.
     var works: [WorkloadName: PlacedList.Work] = [:] { didSet { leases.isOutdated = true } }
-    /// Of orders whose versions have yet to prove themselves.
+    /// The fallbacks of orders whose versions have yet to prove themselves.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
     lazy var leases = Leases(paths)
@@ -42,7 +42,7 @@ final class Placing {
     var disputes = OrderDisputes()
     lazy var seals = SealWatch()
     var reviewsAt = MonotonicTime(nanoseconds: 0)
-    /// Of a copy of this host that was restored from its backup, and has taken its place.
+    /// The record of a copy of this host that was restored from its backup, and has taken its place.
     var replacement: HostRestoration?
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
@@ -64,7 +64,7 @@ final class Placing {
     private var decidesAt: MonotonicTime?
     private(set) var next: MonotonicTime?
 
-    /// For the orders of this host alone, which may not have an issuer yet.
+    /// Makes the placer for the orders of this host alone, which may not have an issuer yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
         let machine = HostUsage.machineName
         self.init(.host, Placing.issuer(paths)?.host ?? WorkloadName.hostLabel(machine), [], paths, log)
@@ -127,12 +127,12 @@ final class Placing {
         return store.heardAt.map { $0 <= now } ?? false
     }
 
-    /// Where this host stands, by the labels that an operator gave it.
+    /// This host's zone, by the labels that an operator gave it.
     var zone: Zone? { Zone(labels: facts.labels) }
 
     // MARK: Decisions
 
-    /// Nothing where nothing has changed: heartbeats alone cost next to nothing.
+    /// Returns no orders if nothing has changed, so heartbeats alone cost next to nothing.
     func decide(
         _ launches: InstanceSupervisor.Launches, _ supervisor: InstanceSupervisor, _ uses: VolumeUses,
         at now: MonotonicTime
@@ -153,7 +153,7 @@ final class Placing {
                 launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
             showStatus()
             decidesAt = store?.decidesAt(after: now)
-            // Given again should the runner not be able to follow.
+            // Repeat the orders later, in case the runner can't carry them out.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
         for time in [placer.next, decidesAt, launches.next, store?.beatsAt] { next = .earlier(next, time) }

@@ -1,5 +1,5 @@
-// Whether this host has the addresses at which a workload of mesh's own is to open ports: those of one host alone are that
-// host's to open.
+// Whether this host has the addresses at which a workload of mesh's own is to open ports: only the host that has an address opens
+// its ports.
 
 import Glibc
 import Identity
@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 enum PublishedAddresses {
-    /// The first one that this host doesn't have.
+    /// The first address that this host doesn't have.
     static func missing(for spec: WorkloadSpec) -> IPAddress? {
         guard IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = try? WorkloadConfiguration(canonical: spec.compiled)

@@ -24,7 +24,7 @@ struct RedisReplies {
         bytes += piece
     }
 
-    /// Nil where the next one hasn't come whole.
+    /// Nil if the next reply is incomplete.
     mutating func next() throws(Malformed) -> Reply? {
         var place = start
         guard let reply = try read(&place, depth: 0) else {

@@ -22,7 +22,7 @@ extension Runner {
         }
     }
 
-    /// A volume that came along, as it is where the file was applied.
+    /// Writes a volume's file that came with an order, as it was on the applying host.
     private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
         let path = files.paths.volumeDirectory(file.name, of: workload.namespace)
         guard FileBytes.read(path, limit: file.content.count, followsLink: false) != file.content else {

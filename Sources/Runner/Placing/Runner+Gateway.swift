@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 struct GatewayWatch {
-    /// Whether orders have changed since the gateway's was written.
+    /// Whether orders have changed since the gateway's order was written.
     var isOutdated = true
     /// Workloads that are stopped or removed, and whose instances here have yet to end their connections.
     var ending: Set<WorkloadName> = []
@@ -94,7 +94,8 @@ extension Placing {
         }
     }
 
-    /// Whether it is a port relay that is ordered for hosts of earlier releases alone, since a gateway opens its ports here.
+    /// Whether the spec is a port relay that is ordered for hosts of earlier releases alone, since a gateway opens its ports
+    /// here.
     func isReplaced(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
@@ -104,7 +105,7 @@ extension Placing {
 }
 
 extension InstanceSearch {
-    /// Whether it is a launch without a program, and its sidecar takes requests.
+    /// Whether the process is a launch without a program, and its sidecar takes requests.
     mutating func isOpenGateway(_ process: pid_t) -> Bool {
         guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }
         return access(socket, F_OK) == 0 && configuration(of: process)?.isGateway == true

@@ -85,7 +85,7 @@ extension Runner {
         carryOut(supervisor.restart(slot, at: now))
     }
 
-    /// Nil for a launch that watches none. It may be that of an earlier runner.
+    /// Nil for a launch without a deadline. The launch may be an earlier runner's.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
             ?? FileBytes.read(files.paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
@@ -93,7 +93,7 @@ extension Runner {
                 LeaseFile.deadline)
     }
 
-    /// In place, which needs no room on a full disk.
+    /// Rewrites the file in place, which needs no room on a full disk.
     private func tell(_ slot: Slot, deadline: MonotonicTime) {
         let file = open(files.paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return }

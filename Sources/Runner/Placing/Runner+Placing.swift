@@ -146,7 +146,7 @@ extension Runner {
             else { continue }
             var placement = entry.placement
             placement.version = version
-            // Before the disk says so: a runner that is killed in between leaves it to the next one.
+            // Reload before storing the spec: if the runner is killed in between, the next one does it.
             let follows = reload(entry, to: spec)
             do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
                 log("\(entry.slot) has changed, which isn't on the disk: \(error)")
@@ -209,7 +209,7 @@ extension InstanceSupervisor.Kept {
 }
 
 extension Launch {
-    /// The same for one instance.
+    /// The launch of the instance with this number.
     func at(_ number: UInt32) -> Launch {
         Launch(files: files.at(number), program: program, environment: environment, lock: lock)
     }

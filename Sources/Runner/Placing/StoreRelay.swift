@@ -1,11 +1,10 @@
-// `mesh-runner place SOCKET`: the program of the workload whose state all hosts share. It tells its host's runner what
-// stands there, and writes what that one says. It understands none of it.
+// `mesh-runner place SOCKET`: the program of the workload whose state all hosts share. It tells its host's runner the state's
+// entries, and writes those that the runner sends. It understands none of it.
 //
 // Theory of operation
 //
-//   One connection hears of changes, by keyspace notifications, and another reads and writes. First all that is there is
-//   read, and then what changes. Any of the three connections that ends is the end of this program, which its runner
-//   starts again.
+//   One connection hears of changes, by keyspace notifications, and another reads and writes. First all that is there is read,
+//   and then what changes. This program exits when any of its three connections ends, and its runner restarts it.
 
 import Glibc
 import Identity
@@ -141,7 +140,7 @@ struct StoreRelay {
 
 /// Connections of mesh's own programs to services of the mesh.
 enum ServiceCall {
-    /// -1 with errno.
+    /// Returns the socket, or -1 with errno set.
     static func connect(_ name: String, port: UInt16) -> Int32 {
         guard let address = try? ResolvedAddress.all(of: name, port: port, family: AF_INET).first else {
             errno = EHOSTUNREACH

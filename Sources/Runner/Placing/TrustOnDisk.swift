@@ -51,7 +51,7 @@ struct TrustOnDisk {
 }
 
 extension MeshPaths {
-    /// With the domain where it lies now: a node for all users may come and go while a runner lives.
+    /// These paths with the domain's current directory: a node for all users may come and go while a runner lives.
     var withDomain: MeshPaths {
         var paths = self
         if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {

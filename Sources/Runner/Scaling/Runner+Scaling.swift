@@ -1,4 +1,4 @@
-// Measures the instances of workloads whose number goes by their work. The placer decides that number.
+// Measures the instances of autoscaled workloads. The placer decides their number.
 
 import Placement
 import Primitives
@@ -37,7 +37,7 @@ extension Runner {
         }
     }
 
-    /// For people who look.
+    /// The instance count and its reason, for display.
     func scale(of entry: ManagedWorkload) -> String {
         guard entry.number == 0 else { return "" }
         return (entry.isPlaced ? placing : own)?.placer.scale(of: entry.workload) ?? ""

@@ -24,14 +24,14 @@ struct UsageWatch {
 
     mutating func keep(only slots: Set<Slot>) { series = series.filter { slots.contains($0.key) } }
 
-    /// Of those that have been looked at for long enough.
+    /// The usage of the instances that have been sampled for long enough.
     var usages: [Slot: InstanceScaler.Usage] {
         series.compactMapValues { known in
             guard let first = known.samples.first, let last = known.samples.last, first.time < last.time
             else {
                 return nil
             }
-            // Where a program leaves its children to nobody, their time is lost.
+            // The processor time of a program's orphaned children is lost.
             let ticks = last.usage.ticks - min(last.usage.ticks, first.usage.ticks)
             let milliseconds = max(1, (last.time - first.time).milliseconds)
             return InstanceScaler.Usage(
@@ -42,7 +42,7 @@ struct UsageWatch {
 }
 
 extension Limits {
-    /// How often the use of instances is looked at, whose number goes by it.
+    /// How often the usage of autoscaled instances is sampled.
     static let usageDuration = MonotonicTime.Duration.seconds(5)
     static let usageWindow = MonotonicTime.Duration.seconds(16)
 }

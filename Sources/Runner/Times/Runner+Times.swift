@@ -13,14 +13,14 @@ extension Runner {
         let schedule = spec.zoned(spec.schedule)
         let now = WallTime.current()
         let isNew = timetable.take(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
-        // From here on times are made up for, whatever becomes of this runner.
+        // From here on missed times are made up for, whatever becomes of this runner.
         guard isNew, last == nil else { return }
         for entry in supervisor.instances(of: spec.workload) {
             files.at(entry.slot.number).note(now, of: spec.workload)
         }
     }
 
-    /// Starts those whose time has come.
+    /// Starts the workloads whose time has come.
     func startScheduled() {
         let now = WallTime.current()
         for name in timetable.due(at: now, TimeZones.offset) {
@@ -31,7 +31,7 @@ extension Runner {
         }
     }
 
-    /// When they are to be looked at again. The clock may be set meanwhile.
+    /// When the schedules are checked again. The clock may be set meanwhile.
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && handsOverUntil == nil }
         return ([timetable] + heard.map(\.updates.timetable)).compactMap(\.next).min()
@@ -49,7 +49,7 @@ extension Runner {
 }
 
 extension ManagedFiles {
-    /// Keeps up to when the workload's schedule was followed.
+    /// Stores the time up to which the workload's schedule was followed.
     func note(_ time: WallTime, of name: WorkloadName) {
         TimeFile.note(time, in: directory(name) + "/time")
     }

@@ -4,7 +4,7 @@ import CLinuxShims
 import Glibc
 
 enum TimeZones {
-    /// Seconds by which they are ahead of UTC.
+    /// Seconds by which the zone is ahead of UTC.
     ///
     /// - Parameter name: `Europe/Berlin`; nil for the host's own.
     static func offset(_ name: String?, _ moment: Int64) -> Int64 {
