@@ -103,7 +103,7 @@ extension HostFacts {
 }
 
 package enum ProgramName {
-    /// As a workload can be called: `redis-server@a_b` is `redis-server-a-b`.
+    /// Makes a valid workload name: `redis-server@a_b` is `redis-server-a-b`.
     package static func label(_ name: String) -> String {
         let mapped = name.lowercased().utf8.map { byte -> UInt8 in
             let isPlain =

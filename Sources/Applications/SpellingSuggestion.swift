@@ -1,4 +1,4 @@
-/// Finding what somebody meant.
+/// Suggests the intended word for a misspelt one.
 package enum SpellingSuggestion {
     /// The known word nearest to `word`, or nil where none is near.
     package static func nearest(to word: String, among known: [String]) -> String? {

@@ -4,7 +4,7 @@ package struct ComposeKey: Sendable {
     /// How a key is handled, unless its value says otherwise.
     package enum Fate: Hashable, Sendable {
         case asWritten
-        /// Done in another way, which is said.
+        /// Done in another way, which the text explains.
         case otherwise(String)
         case withoutEffect(Idleness)
         /// A setting of mesh's own that has no effect as it is written. `mesh check` fails for it.
@@ -40,7 +40,7 @@ package struct ComposeKey: Sendable {
         case value
         /// These keys, in a mapping or in each mapping of a list.
         case keys([ComposeKey])
-        /// Names of the file's own, and these keys below each.
+        /// Names that the file chooses, with these keys below each.
         case named([ComposeKey])
     }
 
@@ -48,10 +48,10 @@ package struct ComposeKey: Sendable {
 
     package let name: String
     package let fate: Fate
-    /// How it is done, where that needs a word.
+    /// How the key is implemented, if that needs explaining.
     package let explanation: String
     package let content: Content
-    /// Takes a service's value over.
+    /// Reads the key's value into a service.
     let read: Reader?
 
     init(
@@ -133,7 +133,7 @@ struct ComposeInspection {
         let isList = if case .list = value.content { true } else { false }
         guard value.items.contains(where: { !$0.entries.isEmpty }) else { return }
         let names = Set(keys.map(\.name))
-        // Of `- 8080: 80` its reader says what is meant.
+        // For `- 8080: 80`, the key's reader explains the mistake.
         for item in value.items where !(isList && item.isSplit(unless: names)) {
             inspect(item.entries, by: keys, at: path)
         }

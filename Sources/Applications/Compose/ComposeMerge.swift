@@ -147,7 +147,7 @@ enum ComposeMerge {
 
     // MARK: Lists
 
-    /// The later of two entries that are for the same thing, in the place of the first.
+    /// Removes duplicates: the later entry wins, at the position of the first.
     static func unique(_ items: [ComposeValue], _ key: String) -> [ComposeValue] {
         var found: [ComposeValue] = []
         var positions: [String: Int] = [:]

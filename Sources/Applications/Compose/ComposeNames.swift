@@ -5,19 +5,19 @@ import Primitives
 import Workloads
 
 struct ComposeNames {
-    /// A service as the others in its networks have it. It is made once, since each of them needs it.
+    /// A service as the others in its networks see it. It is made once, since each of them needs it.
     final class Member {
         let call: WorkloadConfiguration.Call
         let accept: WorkloadConfiguration.Accept
         /// The service's name in the file, in lower case.
         let key: String
-        /// That name, where it isn't its workload's: this is known in any letter case, and with _ for -.
+        /// The name in the file, if it isn't the workload's name, which resolves in any letter case and with _ for -.
         let ownName: KnownName?
         /// The service's `container_name` and `hostname`, which have no network, and its aliases.
         let others: [(name: KnownName, network: String?)]
 
         init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
-            // A name that can't be asked for is no loss.
+            // Skip a name that couldn't be looked up anyway.
             func known(_ name: String) -> KnownName? {
                 try? ConfigurationGrammar.knownName("\(name)=\(workload)", namespace: workload.namespace)
             }
@@ -46,7 +46,7 @@ struct ComposeNames {
     private var inNetwork: [String: [Int]] = [:]
     private var networks: [String: [String]] = [:]
     private var closed: Set<String> = []
-    /// Those that the file names.
+    /// The networks that the file names, and `default`.
     let known: Set<String>
 
     init(_ project: ComposeProject, namespace: String) {
@@ -58,7 +58,7 @@ struct ComposeNames {
         var taken: Set<WorkloadName> = []
         for service in project.services {
             var label = ProgramName.label(service.key)
-            // That is where a program finds its state.
+            // The name `state` is reserved for a program's state.
             if label == "state" { label = "state-service" }
             guard let name = try? WorkloadName(namespace: namespace, name: label),
                 taken.insert(name).inserted
@@ -92,7 +92,7 @@ struct ComposeNames {
         networks[service]?.map { inNetwork[$0]?.count ?? 0 }.max() ?? 0
     }
 
-    /// Those that share a network with it, in the order of the file.
+    /// The services that share a network with this one, in the order of the file.
     func neighbours(of service: String) -> [Member] {
         let lists = (networks[service] ?? []).compactMap { inNetwork[$0] }
         let own = positions[service]

@@ -1,12 +1,12 @@
-// `network_mode: service:NAME`: services that share a network become the programs of one workload, which is called as the
-// network's owner is.
+// `network_mode: service:NAME`: services that share a network become the programs of one workload, which is named after the
+// network's owner.
 
 import Identity
 import Primitives
 import Workloads
 
 extension ComposeWorkload {
-    /// Each with an image of its own.
+    /// The workload's services, each with its own image.
     package var services: [ComposeWorkload] { members.isEmpty ? [self] : members }
 }
 

@@ -1,13 +1,13 @@
-// From a compose project to its workloads, and to what becomes of each of its keys.
+// Converts a compose project to workloads, and reports how each of its keys is handled.
 
 import Primitives
 import Workloads
 
 package struct ComposePlan {
     package let project: ComposeProject
-    /// The namespace of all of them.
+    /// The namespace of all of the workloads.
     package let namespace: String
-    /// Without those that have a refusal.
+    /// The workloads, except those with a refusal.
     package internal(set) var workloads: [ComposeWorkload] = []
     /// In the order of the files.
     package internal(set) var findings: [ComposeFinding] = []
@@ -73,7 +73,7 @@ package struct ComposePlan {
         joinNetworks()
     }
 
-    /// The Docker API shows them, so that they have their effect.
+    /// The Docker API shows the labels, so that they have their effect.
     private mutating func showLabels(of services: [ComposeValue.Entry]) {
         let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
         if hasTraefik { caddyfile = "" }

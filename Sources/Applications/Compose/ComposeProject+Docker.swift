@@ -11,7 +11,7 @@ extension ComposeProject {
 
     package var dockerName: String { ComposeProject.normalized(name) }
 
-    /// Without those that `driver_opts` makes a directory of the host's, or one in memory.
+    /// The named volumes, except those that `driver_opts` puts in a host's directory or in memory.
     package var namedVolumes: [NamedVolume] {
         (root["volumes"]?.entries ?? []).compactMap { entry in
             let options = entry.value["driver_opts"]

@@ -6,13 +6,13 @@ import Workloads
 package struct ComposeProject: Sendable {
     /// The external inputs of a project's reader.
     package struct ReaderContext {
-        /// Of the shell and of `.env`; the former stand before the latter.
+        /// The variables of the shell and of `.env`; the shell's take precedence.
         package var variables: [String: String]
         /// Variables that `.env` refers to and that aren't set.
         package var missing: [FileNote] = []
         /// Chosen profiles; `*` is every one.
         package var profiles: Set<String>
-        /// Given by hand, before whatever the files say.
+        /// The project name that the user gave, which overrides the files'.
         package var name: String?
         package var home: String
         /// The trees of a file's documents, of which a later one overrides those before it.
@@ -152,7 +152,7 @@ private struct Loader {
         return trees
     }
 
-    /// As compose finds it: given, of the variables, of the last file that names one, of the directory.
+    /// The project's name, in compose's order: the given one, the variables', the last file's that has one, the directory's.
     func name(in trees: [ComposeValue], directory: String) throws(FileNote) -> String {
         if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty { return name }
         for tree in trees.reversed() {
@@ -327,7 +327,7 @@ private struct Loader {
         return whole
     }
 
-    /// An included project's own `.env`, behind the variables that there are.
+    /// Reads an included project's `.env`; existing variables take precedence.
     private mutating func readVariables(of item: ComposeValue, directory: String) throws(FileNote) {
         var files = [directory + "/.env"]
         if let given = item["env_file"] {

@@ -95,7 +95,7 @@ extension ComposeService {
         }
     }
 
-    /// A volume that nobody named keeps the name of its place.
+    /// An anonymous volume is named after its mount point.
     private func nameless(_ target: String) -> String {
         ComposeWorkload.ImageVolume(owner: configuration.workload, target: target).name
     }
@@ -141,7 +141,7 @@ extension ComposeService {
         return source
     }
 
-    /// Why a program of an image isn't shown what lies there; nil where it is.
+    /// Why a host's path can't be mounted for an image's program; nil if it can.
     private static func obstacle(to path: String) -> String? {
         if engineSockets.contains(where: { path.hasSuffix("/" + $0) }),
             case .refused(let what, let fix) = noEngine
@@ -184,7 +184,7 @@ extension ComposeService {
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
         var seen: Set<String> = [entry.key]
         try takeVolumes(value, isReadOnly: false, &seen)
-        // The other one fills new volumes from its image. A step of `pre_start` comes before its service.
+        // The other service fills new volumes from its image. A step of `pre_start` comes before its service.
         for name in value.items.compactMap({ $0.text?.prefix { $0 != ":" } }).map(String.init)
         where !project.steps.contains(entry.key) && !project.hasNone(name) && name != entry.key {
             if let other = names.workloads[name] { need(other, .started) }

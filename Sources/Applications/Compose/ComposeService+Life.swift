@@ -1,4 +1,4 @@
-// When a service runs and when it is well, how many there are and where, and what it may do.
+// A service's lifecycle, health check, instance count, placement and privileges.
 
 import Identity
 import Primitives
@@ -25,7 +25,7 @@ extension ComposeService {
                     fix: isThere
                         ? "choose one by --profile, or write required: false" : "name one of this file")
             }
-            // Nobody waits for what has no instance.
+            // Don't wait for a service without instances.
             if project.hasNone(entry.key) { continue }
             let condition = try entry.value["condition"]?.string("condition") ?? "service_started"
             let need = try entry.value.checked { () throws(ConfigurationError) in
@@ -74,7 +74,7 @@ extension ComposeService {
         ]
         for (key, location) in durations {
             guard let duration = try self.duration(value[key], key) else { continue }
-            // Nothing is docker's word for the usual.
+            // To docker, zero means the default.
             if duration.milliseconds > 0 || key == "start_period" { check[keyPath: location] = duration }
         }
         if let contradiction = check.contradiction { throw value.note(contradiction) }
@@ -193,7 +193,7 @@ extension ComposeService {
 
     // MARK: Rights
 
-    /// By their numbers for setrlimit(2) on Linux.
+    /// The limits' numbers for setrlimit(2) on Linux.
     private static let limitNumbers: [String: UInt32] = [
         "cpu": 0, "fsize": 1, "data": 2, "stack": 3, "core": 4, "rss": 5, "nproc": 6, "nofile": 7,
         "memlock": 8,
@@ -227,7 +227,7 @@ extension ComposeService {
         throw value.note("the runtime \(text) isn't here", fix: "take it out")
     }
 
-    /// Of what is otherwise a service's own.
+    /// Refuses a setting that would share something that each service has to itself.
     mutating func readSharing(_ value: ComposeValue, _ what: String) throws(FileNote) {
         let text = try value.string(what)
         guard !["", "private", "shareable", "none"].contains(text) else { return }

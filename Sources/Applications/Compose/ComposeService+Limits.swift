@@ -1,4 +1,4 @@
-// The most that a service may take of its host.
+// A service's resource limits.
 
 import Primitives
 import Workloads
@@ -14,7 +14,7 @@ extension ComposeService {
         configuration.limits = limits
     }
 
-    /// Those of `deploy.resources`.
+    /// Reads the limits of `deploy.resources`.
     mutating func readDeployedLimits(_ value: ComposeValue) throws(FileNote) {
         for (key, what) in [("memory", "memory"), ("cpus", "processors"), ("pids", "processes")] {
             if let amount = value[key], !amount.isNull { try readLimit(amount, of: what) }

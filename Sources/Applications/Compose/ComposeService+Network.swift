@@ -1,4 +1,4 @@
-// Whom a service reaches, and who reaches it: networks, ports and names.
+// A service's networks, ports and names.
 
 import Identity
 import Primitives
@@ -36,7 +36,7 @@ extension ComposeService {
         configuration.names = names.knownNames(of: entry.key, among: neighbours)
     }
 
-    /// A name that can't be asked for is no loss.
+    /// Skips a name that couldn't be looked up anyway.
     private mutating func know(_ text: String) {
         guard
             let name = try? ConfigurationGrammar.knownName(text, namespace: configuration.workload.namespace),
@@ -162,7 +162,7 @@ extension ComposeService {
 /// An entry of `ports:`.
 private struct PortEntry: Hashable {
     var address: IPAddress?
-    /// Nil for whichever is free.
+    /// Nil for any free port.
     var published: ClosedRange<UInt16>?
     var targets: ClosedRange<UInt16>
     var flowProtocol = FlowProtocol.tcp

@@ -3,7 +3,7 @@
 /// A program that prints a secret. It runs where `mesh apply` is typed.
 package struct SecretCommand: Hashable, Sendable {
     package let words: [String]
-    /// In which it runs.
+    /// The command's working directory.
     package let directory: String
     /// The secret or the file, for messages.
     package let subject: String
@@ -39,7 +39,7 @@ extension ComposeService {
         return .output(command)
     }
 
-    /// No shell reads them, so that a variable's value is never a command.
+    /// No shell reads the words, so that a variable's value is never a command.
     private static func secretWords(_ value: ComposeValue) throws(FileNote) -> [String] {
         let words: [String]
         if let text = value.text {

@@ -1,7 +1,7 @@
-// A service on its way to a workload: what runs, with which variables. Its other keys are read by the files beside.
+// Converts a service to a workload: its command and variables. Extensions in the neighbouring files read its other keys.
 //
-// Each key's row in the table calls its function here. What a value makes of the key is told as a finding, which then
-// stands in place of what the table says; an error is a refusal of that key, and the others are read all the same.
+// Each key's row in the table calls its function here. That function may report a finding, which replaces the table's default; an
+// error is a refusal of that key, and the others are read all the same.
 
 import Identity
 import Primitives
@@ -19,7 +19,7 @@ package struct ComposeService {
     var routes: [TraefikLabels.Route] = []
     /// See `TraefikLabels.openMiddlewares`.
     var openMiddlewares: Set<String> = []
-    /// Where the key stands that is being read.
+    /// The location of the current key.
     private var location = (line: 1, key: "", file: "")
 
     init(
@@ -108,7 +108,7 @@ package struct ComposeService {
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
             throw value.note("\"\(name)\" can't be an image's name", fix: "write it as nginx:1.27")
         }
-        // As a config's reader has it, so that the next mesh apply finds no change.
+        // Normalized as in a config, so that the next mesh apply finds no change.
         configuration.image.name = try value.checked { () throws(ConfigurationError) in
             try ImageName(parsing: name).familiar
         }
@@ -135,7 +135,7 @@ package struct ComposeService {
 
     mutating func readEntrypoint(_ value: ComposeValue) throws(FileNote) {
         let words = try words(value, "entrypoint")
-        // An empty one takes the image's away.
+        // An empty entrypoint clears the image's.
         configuration.image.entrypoint = words.isEmpty && !value.isNull ? [""] : words
     }
 
@@ -275,7 +275,7 @@ package struct ComposeService {
         if let state = value["state"] { try readState(state) }
     }
 
-    /// The value stands in place of what other keys have made of it.
+    /// The value replaces the one derived from other keys.
     private mutating func read(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
         let own = ConfigurationNames(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)

@@ -129,7 +129,7 @@ extension ComposeKey {
 
     private static let granted = mount + ["uid", "gid", "mode"].map { ComposeKey($0) }
 
-    /// Whom it reaches, and who reaches it.
+    /// Keys for the service's networking.
     private static let network: [ComposeKey] = [
         ComposeKey(
             "ports", .asWritten, "a host's port that is left out is a free one, which stays the same",
@@ -165,7 +165,7 @@ extension ComposeKey {
         ComposeKey("mac_address", .withoutEffect(.networks)),
     ]
 
-    /// When it runs, and when it is well.
+    /// Keys for the service's lifecycle and health.
     private static let life: [ComposeKey] = [
         ComposeKey(
             "depends_on", .asWritten, "also after a reboot",
@@ -209,7 +209,7 @@ extension ComposeKey {
         "nothing is run beside a service's program",
         fix: "put it into the command, or into a service of its own with depends_on")
 
-    /// How many there are, and where.
+    /// Keys for the instance count and placement.
     private static let place: [ComposeKey] = [
         ComposeKey("scale", read: { (service, value) throws(FileNote) in try service.readCount(value) }),
         ComposeKey(

@@ -1,7 +1,7 @@
 // The keys of a compose file, but for those of a service.
 
 extension ComposeKey {
-    /// All of them, as they stand in a file.
+    /// The top-level keys of a file.
     package static let file: [ComposeKey] = [
         ComposeKey("version", .withoutEffect(.notes)),
         ComposeKey(

@@ -7,7 +7,7 @@ import Workloads
 package final class ComposeSource: Sendable {
     /// As messages name it.
     package let path: String
-    /// From which the paths in it are seen.
+    /// The base directory of the file's relative paths.
     package let directory: String
 
     package init(path: String, directory: String) {
@@ -50,12 +50,12 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    /// How it joins what an earlier file has in its place.
+    /// How the value merges with an earlier file's value.
     package enum Joining: Sendable {
         case usual
-        /// `!reset`: nothing is there any more.
+        /// `!reset`: removes the earlier value.
         case reset
-        /// `!override`: it alone is there.
+        /// `!override`: replaces the earlier value.
         case override
     }
 
@@ -222,7 +222,7 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    /// Runs a grammar of mesh's own, whose complaints get this place.
+    /// Runs a grammar of mesh's own, whose errors get this value's location.
     func checked<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileNote) -> Value {
         do throws(ConfigurationError) { return try body() } catch { throw note(error) }
     }
@@ -238,7 +238,7 @@ package final class ComposeValue: Sendable {
 }
 
 extension Limits {
-    /// Of one file.
+    /// The size limit for one file.
     package static let composeFileBytesMaximum = 1 << 20
     /// Values of one file, each use of an anchor counted.
     package static let composeValuesMaximum = 100_000

@@ -58,7 +58,7 @@ package struct ComposeWorkload: Sendable {
             self.target = target
         }
 
-        /// As that of any volume that the file doesn't name.
+        /// The name, formed as for any anonymous volume.
         package var name: String {
             let location = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
             return owner.name + (location.hasPrefix("_") ? location : "_" + location)
@@ -80,11 +80,11 @@ package struct ComposeWorkload: Sendable {
     package var labels: [String] = []
     /// Secrets and configs that are files of the host's.
     package var grantedPaths: [String] = []
-    /// With those whose volumes these take in turn.
+    /// The services whose volumes this one takes, directly or indirectly.
     package var volumeSources: [VolumeSource] = []
     /// Whether another service takes its volumes.
     package var sharesVolumes = false
-    /// Those that it shares or takes; known once their images are here.
+    /// The image volumes that the service shares or takes; known once their images are here.
     package var imageVolumes: [ImageVolume] = []
     package var build: ComposeBuild?
     package var pulling = Pulling.whenMissing
@@ -127,7 +127,7 @@ package struct ComposeBuild: Hashable, Sendable {
 
     package var isLocal: Bool { context.hasPrefix("/") }
 
-    /// Where the service names none.
+    /// The image's name if the service names none.
     static func imageName(of workload: WorkloadName) -> String {
         "\(workload.namespace)-\(workload.name):latest"
     }
@@ -172,7 +172,7 @@ extension Set<ServicePort> {
         for _ in 0...count {
             guard let port = find(rest) else { return nil }
             guard contains(ServicePort(port, flowProtocol)) else { return port }
-            // Of all ports the kernel chooses another one each time.
+            // Given the full range, the kernel chooses a different port each time.
             if rest == 1...UInt16.max { continue }
             guard port < rest.upperBound else { return nil }
             rest = port + 1...rest.upperBound

@@ -38,7 +38,7 @@ package struct Dockerfile {
         }
     }
 
-    /// The image whose health check a stage inherits; nil where the Dockerfile has its own word on that.
+    /// The image whose health check a stage inherits; nil where the Dockerfile sets that itself.
     ///
     /// - Parameter target: empty for the last stage.
     package func healthSource(of target: String) -> String? {

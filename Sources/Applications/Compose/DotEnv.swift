@@ -6,14 +6,14 @@ import Workloads
 package enum DotEnv {
     package struct Variable: Hashable, Sendable {
         package let name: String
-        /// Nil where the line has a name alone, which takes the value of whoever reads it.
+        /// Nil where the line has a name alone, which takes the value from the reader's environment.
         package let value: String?
     }
 
     /// - Parameters:
     ///   - isRaw: whether quotes and `$` are plain letters.
-    ///   - outer: variables that the file's may name, and that stand before its own.
-    ///   - earlier: variables of the files before it, which stand behind its own.
+    ///   - outer: variables that the file's may name, and that override its own.
+    ///   - earlier: variables of the files before it, which its own override.
     ///   - missed: told of each variable that a value names and nobody has set.
     package static func read(
         _ text: String, isRaw: Bool = false, outer: @escaping (String) -> String?,

@@ -9,7 +9,8 @@ struct MisplacedSettings {
     ]
 
     private(set) var findings: [ComposeFinding] = []
-    /// Where the settings stand that services have, by `place(of:)`. An anchor's are used by those that refer to it.
+    /// The locations of the settings that services use, by `place(of:)`. An anchor's settings are used by the services that refer
+    /// to it.
     private let used: Set<String>
 
     init(_ project: ComposeProject) {

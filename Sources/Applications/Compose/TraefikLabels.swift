@@ -12,7 +12,7 @@ struct TraefikLabels {
         var isStripped = false
         /// `web:8080`
         var target: String
-        /// Middlewares or annotations that may keep clients out, and that nothing here does the same as.
+        /// Middlewares or annotations that may keep clients out, and that have no equivalent here.
         var guards: [String] = []
 
         /// Whether each text is one word of a Caddyfile, where blanks, breaks and braces begin something else.

@@ -70,7 +70,7 @@ struct IngressSites {
     static func isGuarded(_ ingress: ManifestObject) -> Bool {
         (ingress.value["metadata"]?["annotations"]?.entries ?? []).contains { entry in
             guard entry.key.hasPrefix(prefix) else { return isGuard(entry.key) }
-            // A misspelt key may be one.
+            // A misspelt key may be a guard.
             return ![
                 "path", "exact", "strip", "keep-alive", "http", "https", "authority", "email", "dns",
                 "resolver",

@@ -1,4 +1,4 @@
-// Which objects are meant, by their labels.
+// Selects objects by their labels.
 
 struct LabelSelector: Hashable {
     enum Way: String {
@@ -14,7 +14,7 @@ struct LabelSelector: Hashable {
         var values: [String]
     }
 
-    /// All of them have to hold; without any, everything is meant.
+    /// All requirements must hold; without any, every object matches.
     var requirements: [Requirement] = []
 
     /// `{matchLabels: {app: web}, matchExpressions: […]}`

@@ -7,7 +7,7 @@ package struct ManifestField: Sendable {
         case value
         /// These fields, in a mapping or in each mapping of a list.
         case fields([ManifestField])
-        /// The same, where the field's own reader sees to them.
+        /// Like `fields`, but the field's own reader handles them.
         case own([ManifestField])
 
         var below: [ManifestField] {
@@ -23,10 +23,10 @@ package struct ManifestField: Sendable {
     package let name: String
     /// How the field is handled, unless its value says otherwise.
     package let fate: ComposeKey.Fate
-    /// How it is done, where that needs a word.
+    /// How the field is implemented, if that needs explaining.
     package let explanation: String
     package let content: Content
-    /// Takes a value over into a workload.
+    /// Reads the field's value into a workload.
     let read: Reader?
 
     init(

@@ -1,5 +1,5 @@
-// HorizontalPodAutoscalers and PodDisruptionBudgets: how many instances there are by their work, and how many stay ready
-// while others are changed or moved.
+// HorizontalPodAutoscalers and PodDisruptionBudgets: autoscaling, and how many instances stay ready while others are changed or
+// moved.
 
 import Primitives
 import Workloads
@@ -42,7 +42,7 @@ struct ManifestInstances {
                 fate: .otherwise(how)))
     }
 
-    // MARK: By their work
+    // MARK: Autoscaling
 
     private mutating func scale(
         _ workloads: inout [ComposeWorkload], by object: ManifestObject
@@ -136,7 +136,7 @@ struct ManifestInstances {
 
     private static func aim(_ measure: ComposeValue, _ name: String) throws(FileNote) -> InstanceRange.Amount
     {
-        // Earlier versions have them without a target.
+        // Earlier API versions have these fields without `target`.
         if let share = measure["target"]?["averageUtilization"] ?? measure["targetAverageUtilization"] {
             return .share(try self.share(share, "averageUtilization"))
         }

@@ -64,7 +64,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
 
     // MARK: Others
 
-    /// Kinds that say something to a cluster alone.
+    /// Kinds that matter only to a cluster.
     package static let idle: [String] = [
         "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "StorageClass", "PriorityClass",
         "RuntimeClass",

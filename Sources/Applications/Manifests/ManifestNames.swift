@@ -10,7 +10,7 @@ struct ManifestNames {
         var member: PolicyMember
         /// `web-0`, where instances have names of their own, or a Pod's hostname.
         var hostName: String?
-        /// Of the Service that these are seen through.
+        /// The name of the Service under which the host name resolves.
         var subdomain: String?
         /// The program's port for each one that a Service has.
         var dialled: [ServicePort: UInt16] = [:]
@@ -175,7 +175,7 @@ struct ManifestNames {
             let whole = "\(name).\(service.namespace)"
             let own = service.namespace == namespace ? [name] : []
             for text in own + [whole, "\(whole).svc", "\(whole).svc.cluster.local"] {
-                // That is its name in any case.
+                // The workload has that name anyway.
                 if case .workload(let workload) = target, workload.name == text,
                     workload.namespace == namespace
                 {
@@ -219,7 +219,7 @@ struct ManifestNames {
     private static func services(_ route: Route, in namespace: String) -> [KnownName] {
         let service = route.service
         let whole = "\(service.name).\(service.namespace).svc.cluster.local"
-        // Without an address of its own it stands for its single instances.
+        // A headless Service resolves to its individual instances.
         let isHeadless = service.spec?["clusterIP"]?.text == "None"
         let single = route.callees.filter { $0.subdomain == service.name }.compactMap(\.hostName)
         let hosts = isHeadless && !single.isEmpty ? single.map { "\($0).\(whole)" } : [whole]
@@ -323,7 +323,7 @@ struct ManifestNames {
         return open
     }
 
-    /// Those whom policies let in, as far as the Service takes them, too; nil for everybody.
+    /// The clients that both the policies and the Service allow; nil for all.
     private static func clients(
         _ allowed: [IPNetwork]?, _ service: ManifestObject
     ) throws(FileNote) -> [IPNetwork]? {

@@ -38,7 +38,7 @@ package struct ManifestObject: Sendable {
     }
 }
 
-/// All objects of the files, and what is to be said of what is none.
+/// All objects of the files, and the findings about documents that aren't such objects.
 package struct ManifestObjects: Sendable {
     package private(set) var all: [ManifestObject] = []
     private(set) var findings: [ComposeFinding] = []
@@ -117,8 +117,8 @@ package struct ManifestObjects: Sendable {
         all.append(object)
     }
 
-    /// Sections that hold a value by its name. Of a list there, nothing would be read: a policy would miss its Pods, or
-    /// mean all of them.
+    /// Sections that hold a value by its name. A list there would be read as empty: a policy would miss its Pods, or mean all of
+    /// them.
     private static let mappings: Set<String> = [
         "metadata", "spec", "labels", "matchLabels", "selector", "nodeSelector", "data", "stringData",
         "binaryData",
@@ -159,7 +159,7 @@ package struct ManifestObjects: Sendable {
         all.filter { $0.kind == kind && (namespace == nil || $0.namespace == namespace) }
     }
 
-    /// Of a namespace itself.
+    /// The labels of a namespace itself.
     func labels(ofNamespace name: String) -> [String: String] {
         var labels = all.first { $0.kind == .namespace && $0.name == name }?.labels ?? [:]
         labels["kubernetes.io/metadata.name"] = name
@@ -168,7 +168,7 @@ package struct ManifestObjects: Sendable {
 }
 
 extension Limits {
-    /// Lists in lists.
+    /// The deepest nesting of lists.
     static let manifestListsMaximum = 4
     /// Instances that each are a workload of their own: of a StatefulSet, or of an indexed Job.
     static let manifestOrdinalsMaximum = 100

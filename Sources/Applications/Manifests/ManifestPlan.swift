@@ -1,4 +1,4 @@
-// From the objects of manifests to workloads, and to what becomes of each of their fields.
+// Converts the objects of manifests to workloads, and reports how each of their fields is handled.
 
 import Identity
 import Primitives
@@ -6,7 +6,7 @@ import Workloads
 
 package struct ManifestPlan {
     package let objects: ManifestObjects
-    /// Without those of an object that has a refusal.
+    /// The workloads, except those of an object that has a refusal.
     package private(set) var workloads: [ComposeWorkload] = []
     /// In the order of the files.
     package private(set) var findings: [ComposeFinding] = []
@@ -88,7 +88,7 @@ package struct ManifestPlan {
 
     // MARK: Workloads
 
-    /// How many workloads of their own it consists of; nil for one.
+    /// The ordinals of an object whose Pods are separate workloads; nil if it is a single workload.
     private static func ordinals(_ object: ManifestObject) throws(FileNote) -> Range<Int>? {
         let key: String
         switch object.kind {
@@ -157,7 +157,7 @@ package struct ManifestPlan {
         files += reader.files.filter { !files.contains($0) }
     }
 
-    /// The object's own, with its number; with its kind where another object is called so, too.
+    /// The object's name with its ordinal, and with its kind if another object has the same name.
     private mutating func name(of object: ManifestObject, _ ordinal: Int?) throws(FileNote) -> WorkloadName {
         let suffix = ordinal.map { "-\($0)" } ?? ""
         let label = ProgramName.label(object.name)

@@ -32,7 +32,7 @@ extension ManifestKind {
         }
     }
 
-    /// Of the object as a whole, where that isn't as written.
+    /// How the object as a whole is handled, if not as written.
     var fate: ComposeKey.Fate {
         switch self {
         case .serviceAccount: .otherwise("a program's identity is its workload's name")

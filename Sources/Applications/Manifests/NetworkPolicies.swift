@@ -1,4 +1,4 @@
-// NetworkPolicies as `accepts`, `calls` and `egress`: what callers of workloads are let to, and where these may go.
+// NetworkPolicies as `accepts`, `calls` and `egress`: which callers may reach workloads, and where workloads may connect.
 //
 // Theory of operation
 //
@@ -107,7 +107,7 @@ struct NetworkPolicies {
         }
         return (
             found.map { .init(from: $0.from, ports: $0.ports?.sorted() ?? []) },
-            // Where nobody may come yet, a changed policy opens them while the program runs.
+            // If no caller is allowed yet, a changed policy can open the ports while the program runs.
             served.map { ($0.isEmpty ? member.dialled : $0).sorted() } ?? [.any]
         )
     }
@@ -191,7 +191,7 @@ struct NetworkPolicies {
             }
     }
 
-    /// Lines of `egress`. What no program may reach by a network is left out, as it can't be named.
+    /// Lines of `egress`. Destinations that no program may reach by a network are left out, as they can't be named.
     private static func ways(_ locations: [String], _ ports: [OpenPort]) -> [WorkloadConfiguration.Egress] {
         let ranges = ports.isEmpty ? [nil] : ports.filter { $0.name == nil }.map(\.range)
         return locations.flatMap { location in
@@ -204,7 +204,7 @@ struct NetworkPolicies {
 
     // MARK: The world outside
 
-    /// Whose connections a published port takes: nil for everybody's, and nobody's where it is empty.
+    /// The clients that a published port accepts: nil for all, empty for none.
     func clients(of member: PolicyMember, at port: ServicePort) -> [IPNetwork]? {
         let rules = policies.filter { $0.selects(member) }.compactMap(\.ingress)
         guard !rules.isEmpty else { return nil }
@@ -219,7 +219,7 @@ struct NetworkPolicies {
 
     // MARK: Ports
 
-    /// Ports by which callers come to those that a rule opens; nil for all.
+    /// The ports that callers dial to reach those that a rule opens; nil for all.
     static func dialled(at member: PolicyMember, by open: [OpenPort]) -> Set<ServicePort>? {
         guard !open.isEmpty else { return nil }
         var found = member.dialled

@@ -22,7 +22,7 @@ extension PodReader {
         }
     }
 
-    /// Each begins once the one before it has succeeded or, where it goes on beside the others, has begun.
+    /// Each init container starts once the one before it has succeeded or, where it goes on beside the others, has started.
     mutating func readFirstContainers(_ value: ComposeValue) throws(FileNote) {
         for item in value.items {
             var program = try program(item)

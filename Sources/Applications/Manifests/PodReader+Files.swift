@@ -12,7 +12,7 @@ enum PodVolume: Hashable {
     /// A named volume that mesh keeps for the namespace.
     case kept(String)
     case host(path: String, isMade: Bool)
-    /// Files of the manifests' own, in a directory that is called so.
+    /// Files from the manifests, in a directory with this name.
     case files([PodFile], name: String)
     /// The volume was refused already.
     case none
@@ -35,7 +35,7 @@ struct PodFile: Hashable {
 extension PodReader {
     // MARK: ConfigMaps and Secrets
 
-    /// Nil where it may be missing, and is.
+    /// Nil if the object is optional and missing.
     func data(
         _ kind: ManifestKind, _ reference: ComposeValue
     ) throws(FileNote) -> [(key: String, bytes: [UInt8])]? {
@@ -113,7 +113,7 @@ extension PodReader {
             }
             return .files(files, name: "pod-\(podName)-\(name)")
         }
-        // Kinds of disks that have rows are refused by these.
+        // Volume types that have rows in the table are refused there.
         return item.entries.count > 1 ? .none : .shared(scratch(name), 0)
     }
 
@@ -298,7 +298,7 @@ extension PodReader {
                 "the volume has no file \(part)",
                 fix: "name one of \(files.map(\.path).joined(separator: ", "))")
         }
-        // With other files it is another volume, so that none is left of before.
+        // Different files make a different volume, so that no old file remains.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let stem = part.isEmpty ? name : "\(name).\(part)"
         let volume = try self.name(stem + GeneratedVolume.suffix(of: paths), item)
@@ -356,7 +356,7 @@ enum ManifestData {
         return found
     }
 
-    /// A key becomes one where a Pod mounts it.
+    /// A key becomes a file name where a Pod mounts it.
     private static func isFileName(_ key: String) -> Bool {
         (1...253).contains(key.utf8.count) && key != "." && key != ".."
             && key.utf8.allSatisfy { $0 > 0x1F && $0 != 0x7F && $0 != UInt8(ascii: "/") }

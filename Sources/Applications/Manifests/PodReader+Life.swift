@@ -1,4 +1,4 @@
-// When a program is well and when it ends, how many there are and where, and what it may do.
+// A Pod's probes, lifecycle, instance count, placement and privileges.
 
 import Primitives
 import Workloads
@@ -16,10 +16,10 @@ struct Probes: Hashable {
         return liveness == nil ? .healthy : .check(whole(readiness, restarts: false))
     }
 
-    /// That of liveness where there is one, since it starts a program again.
+    /// The health check: the liveness probe if there is one, since that restarts a program.
     var check: HealthCheck? { (liveness ?? readiness).map { whole($0, restarts: liveness != nil) } }
 
-    /// The same for one of several containers, which is started again alone.
+    /// The checks for one of several containers, which is started again alone.
     var ofProgram: (health: HealthCheck?, readiness: HealthCheck?) {
         (liveness.map { whole($0, restarts: true) }, readiness.map { whole($0, restarts: false) })
     }
@@ -90,7 +90,7 @@ extension PodReader {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
                 throw page.note("a probe asks the program itself, and not \(name)", fix: "leave host out")
             }
-            // Certificates would have to be believed.
+            // An HTTPS probe would have to trust certificates.
             let isPlain = page["scheme"]?.text?.uppercased() != "HTTPS"
             let text = try page["path"]?.string("path") ?? "/"
             let path = text.hasPrefix("/") ? text : "/" + text
@@ -154,7 +154,7 @@ extension PodReader {
     // MARK: Count
 
     mutating func readCount(_ value: ComposeValue) throws(FileNote) {
-        // Each instance is a workload where they have names.
+        // Named instances are separate workloads.
         guard ordinal == nil else { return }
         let text = try value.string("replicas")
         configuration.placement.count = try value.checked { () throws(ConfigurationError) in
@@ -162,7 +162,7 @@ extension PodReader {
         }
     }
 
-    /// Of a Job whose Pods are alike.
+    /// Reads `completions` of a Job whose Pods are alike.
     mutating func readCompletions(_ value: ComposeValue) throws(FileNote) {
         guard ordinal == nil else { return }
         try readCount(value)
@@ -209,7 +209,7 @@ extension PodReader {
         configuration.schedule.overlap = overlap
     }
 
-    /// An object whose template it doesn't find would make Pods indefinitely, and a cluster refuses it.
+    /// An object whose selector misses its template would make Pods indefinitely, and a cluster refuses it.
     mutating func checkSelector(_ value: ComposeValue) throws(FileNote) {
         let isPlain = object.kind == .replicationController
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)

@@ -1,4 +1,4 @@
-// The most that a container may take of its host.
+// A container's resource limits.
 
 import Primitives
 import Workloads

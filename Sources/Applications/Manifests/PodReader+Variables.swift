@@ -90,7 +90,7 @@ extension PodReader {
         }
     }
 
-    /// Nil where the source may be missing, and is.
+    /// Nil if the source is optional and missing.
     private mutating func text(from source: ComposeValue, _ variable: String) throws(FileNote) -> String? {
         if let field = source["fieldRef"] {
             return try text(ofField: try field["fieldPath"]?.string("fieldPath") ?? "", field)

@@ -1,11 +1,10 @@
-// A Pod on its way to a workload. Its fields are read by the files beside, by the rows of the table.
+// Converts a Pod to a workload. Extensions in the neighbouring files read its fields, by the rows of the table.
 //
 // Theory of operation
 //
-//   Each field's row calls its function here, in the order of the table, so that volumes are known before they are
-//   mounted. What a value makes of a field is told as a finding, which then stands in place of what the table says; an
-//   error is a refusal of that field, and the others are read all the same. Pods that have names of their own
-//   (`cassandra-0`) are read once for each.
+//   Each field's row calls its function here, in the order of the table, so that volumes are known before they are mounted. That
+//   function may report a finding, which replaces the table's default; an error is a refusal of that field, and the others are
+//   read all the same. Pods that have names of their own (`cassandra-0`) are read once for each.
 
 import Identity
 import Primitives
@@ -20,7 +19,7 @@ package struct PodReader {
 
     let object: ManifestObject
     let objects: ManifestObjects
-    /// Of a StatefulSet's instance.
+    /// The ordinal of a StatefulSet's instance.
     let ordinal: Int?
     /// The Pod's name in Kubernetes' terms.
     let podName: String
@@ -37,14 +36,14 @@ package struct PodReader {
     /// `NAME=value`, in the order in which they are defined.
     var variables: [String] = []
     var probes = Probes()
-    /// Of `spec.securityContext`, or of the container's own.
+    /// From `spec.securityContext`, or from the container's.
     var user: String?
     var group: String?
     var mustNotBeRoot = false
     var resources: ComposeValue?
-    /// Of each container that was read.
+    /// The limits of each container that was read.
     var containerLimits: [ResourceLimits] = []
-    /// Where the field stands that is being read.
+    /// The location of the current field.
     private(set) var location = (line: 1, key: "", file: "")
 
     init(
@@ -68,7 +67,7 @@ package struct PodReader {
     mutating func read() {
         configuration.serves = [.any]
         configuration.restart = isJob ? .onFailure : .always
-        // Kubernetes' own, where a CronJob says nothing.
+        // Kubernetes' default for a CronJob.
         if object.kind == .cronJob { configuration.schedule.overlap = .allow }
         if object.kind == .daemonSet { configuration.placement.count = .eachHost }
         configuration.placement.isExclusive =
@@ -90,7 +89,7 @@ package struct PodReader {
                     fate: ManifestField.unknown(entry, among: fields, of: object.kind.fields)))
         }
         for field in fields {
-            // Nothing is Kubernetes' word for the usual.
+            // To Kubernetes, null means the default.
             guard let entry = value.entries.first(where: { $0.key == field.name }), !entry.value.isNull else {
                 continue
             }
@@ -213,7 +212,7 @@ package struct PodReader {
         }
     }
 
-    /// The same for what a container's fields say.
+    /// Like `finish`, for a container's fields.
     mutating func finishContainer() {
         if configuration.image.name.isEmpty, !findings.contains(where: \.isRefusal) {
             tell(.refused("the program has no image", fix: "add image: NAME to its container"))

@@ -7,7 +7,7 @@ struct ServiceRelay {
     let service: ManifestObject
     let name: WorkloadName
     let callee: WorkloadName
-    /// The callee's, on which it listens itself.
+    /// The callee's ports, on which the relay listens, too.
     let ports: [UInt16]
 
     /// - Parameter program: the words that start the relay, before one for each port.

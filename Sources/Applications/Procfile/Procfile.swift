@@ -3,7 +3,7 @@
 import Primitives
 
 package enum Procfile {
-    /// Whether a file is one, by its name: many other files hold lines of this form. `Procfile.dev` is one, too.
+    /// Whether a file is a Procfile, by its name: many other files hold lines of this form. `Procfile.dev` is one, too.
     package static func isNamed(_ path: String) -> Bool {
         let name = (path.split(separator: "/").last ?? "").lowercased()
         return name.contains("procfile") && !name.hasSuffix(".yaml") && !name.hasSuffix(".yml")
@@ -25,7 +25,7 @@ package enum Procfile {
                     index + 1, "\"\(line.prefix(80))\" names no process", fix: "write NAME: COMMAND")
             }
             var program = PlannedProgram(name: String(name), command: words(String(command)))
-            // As foreman gives them: a hundred to each type.
+            // Ports as foreman assigns them: a hundred for each type.
             let port = "\(5000 + 100 * programs.count)"
             program.environment = ["PORT=\(port)"] + variables
             let own = variables.last { $0.hasPrefix("PORT=") }.map { String($0.dropFirst(5)) } ?? port
@@ -66,7 +66,7 @@ package enum Procfile {
         return name.isEmpty || !isName || command.isEmpty ? nil : (name, command)
     }
 
-    /// A command without anything that only a shell understands needs none, and its certificate names the program.
+    /// A command without shell syntax needs no shell, and its certificate names the program.
     private static func words(_ command: String) -> [String] {
         let first = command.prefix { $0 != " " }
         let isPlain = !command.contains { "$&|;<>()*?[]~\"'`\\{}#!\t".contains($0) } && !first.contains("=")

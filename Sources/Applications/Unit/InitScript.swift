@@ -15,7 +15,7 @@ package enum InitScript {
             name: String(name.hasSuffix(".sh") ? name.dropLast(3) : name), command: holder + [path, "start"])
         program.directory = "/"
         program.restart = .onFailure
-        // Else it would hand its order on to systemd.
+        // Without the second variable, the script would redirect to systemd.
         program.environment = ["PATH=\(ServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]
         program.settings = PlannedProgram.Setting.open(beside: [])
         if host.userID != 0 {

@@ -234,7 +234,7 @@ package struct ServiceReader {
                 if prefix == "@" { namesItself = true }
             }
             command.words[0] = String(first)
-            // The name that it sees for itself can't be given, and hardly matters.
+            // The program's argv[0] can't be set, and hardly matters.
             if namesItself, command.words.count > 1 { command.words.remove(at: 1) }
             if !keepsVariables {
                 command.words =
@@ -277,7 +277,7 @@ package struct ServiceReader {
     }
 
     private mutating func readRestart() throws(FileNote) {
-        // Many units say nothing of it, and whoever applies them wants them to be kept.
+        // Many units don't set `Restart`, yet users who apply them want them kept running.
         let isTask = try last("Type")?.value == "oneshot"
         let written = try last("Restart")
         let value = (written?.value ?? (isTask ? "no" : "on-failure")).lowercased()
@@ -315,7 +315,7 @@ package struct ServiceReader {
 // MARK: - Limits
 
 extension ServiceReader {
-    /// By their numbers for setrlimit(2) on Linux.
+    /// The limits' numbers for setrlimit(2) on Linux.
     private static let limits: [(key: String, resource: UInt32)] = [
         ("LimitCPU", 0), ("LimitFSIZE", 1), ("LimitDATA", 2), ("LimitSTACK", 3), ("LimitCORE", 4),
         ("LimitRSS", 5),

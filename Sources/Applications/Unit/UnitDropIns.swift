@@ -1,12 +1,12 @@
 // The drop-ins that `systemctl edit` and similar tools add to a unit: the files `UNIT.d/*.conf` (systemd.unit(5)).
 
 enum UnitDropIns {
-    /// A file of a later directory stands in place of one of the same name.
+    /// A file of a later directory replaces one of the same name.
     private static let places: [[String]] = ["system", "user"].map { kind in
         ["/lib", "/usr/lib", "/usr/local/lib", "/run", "/etc"].map { "\($0)/systemd/\(kind)" }
     }
 
-    /// In the order in which they count, the last one most.
+    /// The drop-ins in order of precedence, the highest last.
     ///
     /// - Parameters:
     ///   - unit: with its instance, where it has one.
@@ -30,7 +30,7 @@ enum UnitDropIns {
         }
     }
 
-    /// Those of a template are its instances', too.
+    /// A template's drop-ins apply to its instances, too.
     private static func names(_ unit: String) -> [String] {
         guard let at = unit.firstIndex(of: "@") else { return [unit] }
         return [unit[...at] + ".service", unit]

@@ -25,7 +25,7 @@ package struct UnitFile {
         if let dropIn { dropIns.append((dropIn, lineCount)) }
         var section = ""
         var pending: (text: String, line: Int)?
-        // However they end: a line end of Windows is one character.
+        // Lines may have any ending: CRLF is a single `Character`.
         for line in text.lines {
             lineCount += 1
             let start = line.drop { $0.isWhitespace }

@@ -38,12 +38,12 @@ enum UnitKeys {
 
     static func spelled(section: Substring) -> String { spellings[section.lowercased()] ?? String(section) }
 
-    /// mesh's own are written in small letters.
+    /// mesh's own keys are in lower case.
     static func spelled(key: Substring, in section: String) -> String {
         section == "X-Mesh" ? key.lowercased() : spellings[key.lowercased()] ?? String(key)
     }
 
-    /// Those that `ServiceReader` reads.
+    /// The keys that `ServiceReader` reads.
     static let taken: Set<String> = [
         "Type", "PIDFile", "PermissionsStartOnly", "ExecStart", "ExecStartPre", "ExecStartPost",
         "Environment", "EnvironmentFile",

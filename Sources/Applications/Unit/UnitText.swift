@@ -1,4 +1,4 @@
-// Values of a unit: specifiers, words with quotes and escapes, variables, spans of time.
+// Values of a unit: specifiers, words with quotes and escapes, variables, durations.
 
 import Primitives
 
@@ -160,7 +160,7 @@ enum UnitText {
         }
     }
 
-    /// `90`, `1min 30s`, `500ms`; nil for `infinity` and what isn't a span.
+    /// `90`, `1min 30s`, `500ms`; nil for `infinity` and anything that isn't a duration.
     static func duration(_ text: String) -> MonotonicTime.Duration? {
         let units: [(String, UInt64)] = [
             ("ms", 1), ("msec", 1), ("s", 1000), ("sec", 1000), ("second", 1000), ("seconds", 1000),
