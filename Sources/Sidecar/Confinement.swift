@@ -1,4 +1,4 @@
-// What the sidecar keeps. It gives up the rest before it hears from anybody.
+// The capabilities and system calls that the sidecar keeps. It gives up the rest before it hears from anybody.
 
 import CLinuxShims
 import SystemIO
@@ -10,8 +10,8 @@ extension Confinement {
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.namespaces + SystemCalls.admin + SystemCalls.state
 
-    /// To enter M and W, and to make sockets there; the threads that do give the first one up behind
-    /// themselves, and the rest of the process has but the last.
+    /// Needed to enter the network namespaces M and W, and to make sockets there. The threads that enter drop the first
+    /// capability afterwards; the rest of the process keeps only the last.
     private static let sidecarCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_ADMINISTER) | 1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts
 
@@ -21,12 +21,11 @@ extension Confinement {
         enter(keeping: sidecarCapabilities, sidecarCalls)
     }
 
-    /// On a thread that is in its namespace permanently: it makes sockets, and the event loop binds them.
+    /// Called on a thread that stays in its namespace: it makes sockets, and the event loop binds them.
     static func stayInNamespace() {
         _ = mesh_keep_capabilities(1 << UInt64(MESH_CAN_OPEN_RAW_SOCKETS) | lowPorts)
     }
 
-    /// On the event loop's thread, once those of the namespaces have been started: peers' ports below 1024
-    /// have listeners in M.
+    /// Called on the event loop's thread once the namespace threads have started. Peers' ports below 1024 have listeners in M.
     static func stayOnHost() { _ = mesh_keep_capabilities(lowPorts) }
 }

@@ -89,7 +89,7 @@ package enum Sidecar {
         return start
     }
 
-    /// A launcher of the first release passes over it.
+    /// Sends the sidecar's protocol level. A launcher of the first release ignores it.
     private static func introduce() {
         let message = SidecarMessage.speaks(LaunchProtocolLevel.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)

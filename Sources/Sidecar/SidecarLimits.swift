@@ -4,7 +4,7 @@ import Primitives
 extension Limits {
     /// Questions to the host's resolver at once.
     static let resolutionsMaximum = 16
-    /// One message of the launcher; the configuration is its largest part.
+    /// Bytes of one message of the launcher; the configuration is its largest part.
     package static let launcherMessageBytesMaximum = 131_072
     /// Blank sockets kept ready inside a namespace; refilled at half. A launch begins with the minimum.
     package static let blankSocketsMaximum = 48
@@ -21,11 +21,11 @@ extension Limits {
     package static let nameConnectionsMaximum = 64
     /// Records that wait for the disk.
     package static let recordQueueMaximum = 16_384
-    /// One file of records.
+    /// Bytes of one records file.
     package static let recordFileBytesMaximum = 16 << 20
-    /// Sessions of one sidecar, those included that haven't proved themselves yet.
+    /// Sessions of one sidecar, including unauthenticated ones.
     package static let linksMaximum = 1024
-    /// One line of the log about callers whose handshakes fail.
+    /// The least time between two log lines about callers whose handshakes fail.
     static let handshakeWarningDuration = MonotonicTime.Duration.seconds(1)
     /// The sidecar's own small files.
     package static let smallFileBytesMaximum = 16 << 20

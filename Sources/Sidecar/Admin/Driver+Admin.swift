@@ -119,7 +119,7 @@ extension Driver {
         return .json { $0.member("changed", strings: changed) }
     }
 
-    /// The runner's word on whether callers are to find the program.
+    /// Takes the runner's decision on whether callers may find the program.
     private func takeReadiness(_ body: [UInt8]) -> AdminResponse {
         let word = String(decoding: body, as: UTF8.self)
         guard ["ready", "unready"].contains(word) else {

@@ -1,4 +1,4 @@
-// What is told of the channels between workloads.
+// Status and metrics of the channels between workloads.
 
 import Identity
 import SidecarLogic
@@ -7,7 +7,7 @@ import Transport
 import Workloads
 
 extension Driver {
-    /// With whom the program shares channels now, and how that goes.
+    /// Writes the peers that the program shares channels with now, and the state of each.
     func writeChannels(to json: inout JSONWriter) {
         guard core.configuration.hasChannels else { return }
         let heard = channels.publishers.values.sorted { $0.peer < $1.peer }

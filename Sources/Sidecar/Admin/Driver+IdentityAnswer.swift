@@ -1,4 +1,4 @@
-// `GET /identity`: what this sidecar proves itself with, until when, and what its peers do.
+// `GET /identity`: the certificates of this sidecar and of its peers, and when they expire.
 
 import Identity
 import Primitives
@@ -66,7 +66,7 @@ extension Driver {
         json.member("serial", certificate.serial)
         json.member("not_before", certificate.notBefore.rfc3339)
         json.member("not_after", certificate.notAfter.rfc3339)
-        // Of a root nothing is renewed; its successor is a rotation.
+        // A root is never renewed; a rotation replaces it.
         guard certificate.kind != .root else { return }
         json.member("life_used_percent", life.percentUsed(at: now))
         json.member("overdue", life.isAlarming(at: now))
@@ -93,7 +93,7 @@ extension Driver {
         json.member("root_key_id", hex: peer.issuer.issuerKeyID)
     }
 
-    /// `POST /renew`: begins a renewal. Whoever asked sees in `/identity` that the serial is another.
+    /// `POST /renew`: begins a renewal. The client then sees a new serial in `/identity`.
     func renewAnswer() -> AdminResponse {
         guard let serial = credentials?.current.certificate.serial else {
             return .text(503, "there is no certificate yet")

@@ -1,4 +1,4 @@
-// What is told of the instances of callees, each as this caller knows it.
+// Status and metrics of callees' instances, as this caller knows them.
 
 import Identity
 import Primitives
@@ -20,7 +20,7 @@ extension Driver {
         json.member("left_out", known.leftOut)
     }
 
-    /// For `mesh ping`: all of them, those that take no flows, too.
+    /// For `mesh ping`: all instances, including those that take no flows.
     func writeInstances(of view: PeerView, to json: inout JSONWriter) {
         json.member("instances", array: view.instances) { writer, known in
             writer.object {

@@ -22,7 +22,7 @@ extension Driver {
 
     private typealias Series = [(key: FlowMetrics.Key, totals: FlowMetrics.Totals)]
 
-    /// As linkerd's proxy names them. What is written goes to the peer, what is read comes from it.
+    /// Uses the metric names of linkerd's proxy. Written bytes go to the peer, and read bytes come from it.
     private static func writeTransport(_ series: Series, to text: inout MetricsText) {
         func family(
             _ name: String, _ kind: MetricKind, _ help: String,

@@ -1,4 +1,4 @@
-// `POST /ping`: how the sidecar stands to another workload, and how far away it is.
+// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it.
 
 import Identity
 import NIOCore
@@ -30,7 +30,7 @@ extension Driver {
     private static let pingTimeout = TimeAmount.seconds(4)
     private static let pongTimeout = TimeAmount.seconds(2)
 
-    /// Until there is a session, and the callee has said what it permits.
+    /// Waits until there is a session, and the callee has sent its verdicts.
     private func awaitSession(
         with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {
@@ -50,7 +50,7 @@ extension Driver {
         guard let id = view?.session?.link, let link = links[id] else {
             return answer(pingAnswer(name, roundTrip: nil))
         }
-        // Nobody waits for the others: what they answer is told from then on.
+        // The other instances aren't awaited: their results appear in later answers.
         for other in view?.instances ?? [] where other.link != id { links[other.link]?.ping { _ in } }
         var isAnswered = false
         let finish = { [unowned self] (roundTrip: MonotonicTime.Duration?) in

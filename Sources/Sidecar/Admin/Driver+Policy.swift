@@ -1,4 +1,4 @@
-// The signed policy between core, node and disk, and what it did.
+// Moves the signed policy between core, node and disk, and measures its effects.
 
 import Glibc
 import Identity
@@ -14,7 +14,7 @@ import Workloads
 extension Driver {
     private var policyPath: String { instanceDirectory + "/" + MeshPaths.policyName }
 
-    /// What a sidecar that this one replaces has left.
+    /// Reads the policy that the previous sidecar saved.
     func readPolicy() {
         guard launch.incarnation > 1,
             let bytes = FileBytes.read(policyPath, limit: Limits.smallFileBytesMaximum)
@@ -22,8 +22,8 @@ extension Driver {
         feed(.policy(bytes))
     }
 
-    /// After the turn that it belongs to: a disk mustn't hold a cut up. A replacement of this sidecar that
-    /// finds nothing asks the node, and lets nothing pass until it has what its certificate names.
+    /// Saves the policy after the current loop turn, so that the disk can't delay a cut. A replacement sidecar that finds no file
+    /// asks the node, and lets nothing pass until it has the policy that its certificate names.
     func keep(policy bytes: [UInt8]) {
         guard bytes == core.signedPolicy?.encoded else { return }
         let bound = NIOLoopBound(self, eventLoop: loop)
@@ -40,7 +40,7 @@ extension Driver {
         }
     }
 
-    /// On a thread of its own: 100,000 rules take seconds, in which flows go on.
+    /// Parses the policy on a thread of its own: 100,000 rules take seconds, and flows go on meanwhile.
     func read(policy bytes: [UInt8], as head: PolicyHead) {
         let bound = NIOLoopBound(self, eventLoop: loop)
         let loop = loop
@@ -75,7 +75,7 @@ extension Driver {
     func note(_ record: FlowRecord) {
         guard record.event == .close, record.reason?.isAuthorization == true else { return }
         let now = MonotonicTime.current()
-        // What this side cuts is the change's that it has; a peer may be ahead, and cut by the next one.
+        // A local cut belongs to the current policy change; a peer may be ahead, and its cut belong to the next one.
         if isHandlingReset {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
             recentCuts.append((record.flow, now))
@@ -85,13 +85,13 @@ extension Driver {
         }
     }
 
-    /// A peer that had the policy before may have ended flows of ours already.
+    /// A peer that got the policy earlier may have ended flows of ours already.
     func begin(_ head: PolicyHead) {
         var change = PolicyChange(head: head, at: handledSince)
         for cut in recentCuts where change.causes(endAt: cut.time) {
             change.add(cut.flow, after: MonotonicTime.Duration(nanoseconds: 0))
         }
-        // Each is counted by one change only, however soon another follows.
+        // Each cut is counted by one change only, however soon another follows.
         recentCuts = []
         policyChange = change
     }

@@ -46,7 +46,7 @@ extension Driver {
         isReplaced = true
         logger.info("making way for the next sidecar")
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
-        // Behind the answer.
+        // Runs after the answer is sent.
         loop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
             guard !handsOver else { return handOver() }
             leave { [self] in
@@ -60,7 +60,7 @@ extension Driver {
         meshListeners.leaveOpen()
         listeners.stopAccepting()
         stopTakingClients()
-        // An eventual replica goes on under its name, and needs no farewell.
+        // An eventual replica goes on under its name, and needn't announce that it leaves.
         let isStrong = stateFounding != nil
         if isStrong { leaveState() }
         func isQuiet() -> Bool {

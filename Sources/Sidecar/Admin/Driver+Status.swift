@@ -91,7 +91,7 @@ extension Driver {
         if let roundTrip = link?.roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
     }
 
-    /// What is open to the outside, to whom, and by which addresses the workload sees those who have come.
+    /// Writes the published ports, the clients they allow, and the addresses by which the workload sees its clients.
     private func writePortProxy(to json: inout JSONWriter) {
         let substitutes = substitutes.all
         guard !core.portProxyRules.entries.isEmpty || !substitutes.isEmpty else { return }

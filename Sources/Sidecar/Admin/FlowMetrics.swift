@@ -1,4 +1,4 @@
-// What the sidecar counts.
+// The sidecar's counters.
 
 import Primitives
 import SidecarProtocol
@@ -17,7 +17,7 @@ struct SidecarCounters {
     /// Attempts to leave the mesh that weren't allowed.
     var egressRefusals: UInt64 = 0
     var descriptorsMaximum = 1024
-    /// What the kernel wouldn't let this process give up.
+    /// Steps of this process's confinement that the kernel refused.
     var confinementFailures = 0
 }
 
@@ -40,7 +40,7 @@ struct FlowMetrics {
             flowProtocol = record.port.protocol
         }
 
-        /// What a series is counted as, once there are too many.
+        /// The key under which flows are counted once there are too many series.
         init(overflow direction: FlowDirection, _ flowProtocol: FlowProtocol = .tcp) {
             self.direction = direction
             self.flowProtocol = flowProtocol
@@ -56,13 +56,13 @@ struct FlowMetrics {
     struct Totals {
         var opened: UInt64 = 0
         var closed: UInt64 = 0
-        /// Of flows that have closed.
+        /// Bytes of closed flows.
         var sent: UInt64 = 0
         var received: UInt64 = 0
     }
 
     private(set) var totals: [Key: Totals] = [:]
-    /// The last one that was counted: most records are of the same two workloads, and five texts take long to hash.
+    /// Caches the last key: most records are of the same two workloads, and five strings take long to hash.
     private var last: (key: Key, index: Dictionary<Key, Totals>.Index)?
     /// Flows that ended by another reason than their workloads'.
     private(set) var cuts: [CloseReason: UInt64] = [:]
@@ -87,7 +87,7 @@ struct FlowMetrics {
         }
     }
 
-    /// The totals, with the bytes that flows have moved so far which are still open.
+    /// The totals, including the bytes that open flows have moved so far.
     func totals(with open: [FlowRecord]) -> [(key: Key, totals: Totals)] {
         var all = totals
         for record in open {

@@ -1,14 +1,14 @@
-// What the signed policy did here: how soon cuts came, and what its last change ended.
+// Effects of the signed policy here: the latency of cuts, and the flows that its last change ended.
 
 import Identity
 import Primitives
 import SidecarProtocol
 import Transport
 
-/// From the moment that something took a permission away until the flow's socket was closed, by reason.
+/// The time from a permission's withdrawal until the flow's socket was closed, by reason.
 struct CutLatencies {
     private struct Histogram {
-        /// Of each bound, and of those above the last.
+        /// A count for each bound, and one for values above the last.
         var counts = [UInt64](repeating: 0, count: CutLatencies.bounds.count + 1)
         var sum = 0.0
     }
@@ -47,16 +47,16 @@ struct CutLatencies {
     }
 }
 
-/// What the change to a policy ended here, for `mesh policy apply` to tell.
+/// The flows that a policy change ended here, for `mesh policy apply` to report.
 struct PolicyChange {
     let head: PolicyHead
     private(set) var flowCount = 0
-    /// Some of their ids: both ends of a flow tell of it, and it is counted once.
+    /// The ids of some cut flows, so that a flow that both ends report is counted once.
     private(set) var flows: [FlowID] = []
-    /// Until the last of them was cut.
+    /// The time until the last flow was cut.
     private(set) var duration = MonotonicTime.Duration(nanoseconds: 0)
 
-    /// When it was taken over, by CLOCK_BOOTTIME.
+    /// When the policy was adopted, by CLOCK_BOOTTIME.
     let adoptedAt: MonotonicTime
 
     init(head: PolicyHead, at now: MonotonicTime) {
@@ -64,8 +64,7 @@ struct PolicyChange {
         adoptedAt = now
     }
 
-    /// Whether a flow that ended then did so by this change: a peer that had the policy sooner, or has it
-    /// later, tells of it at its own time.
+    /// Whether this change caused a flow's end at `time`. A peer may get the policy sooner or later, and cuts at its own time.
     func causes(endAt time: MonotonicTime) -> Bool {
         max(time - adoptedAt, adoptedAt - time) <= PolicyChange.spread
     }
@@ -80,7 +79,7 @@ struct PolicyChange {
 }
 
 extension CloseReason {
-    /// Whether a flow that ends so has lost its permission.
+    /// Whether this reason means that the flow has lost its permission.
     var isAuthorization: Bool {
         switch self {
         case .policy, .expiry, .revocation, .lease, .lock, .freshness: true
@@ -92,7 +91,7 @@ extension CloseReason {
 }
 
 extension Limits {
-    /// Flows that the last change of policy cut and that are told by their ids.
+    /// Flows cut by the last policy change that are reported with their ids.
     static let policyChangeFlowsMaximum = 256
     /// A policy that a sidecar keeps for its replacement; larger ones are fetched from the node again.
     static let instancePolicyBytesMaximum = 1 << 20

@@ -1,4 +1,4 @@
-// What the admin socket's answers need besides.
+// Additional system calls that the admin socket's answers need.
 
 import CLinuxShims
 import Glibc

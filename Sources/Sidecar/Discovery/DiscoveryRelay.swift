@@ -39,7 +39,7 @@ final class DiscoveryRelay {
     private let raw: Int32
     private var watch: DiscoverySocket?
     private var members: [Membership: DiscoverySocket] = [:]
-    /// By the endpoint that a search came from, the workload's or a neighbour's.
+    /// Keyed by the endpoint that a search came from, the workload's or a neighbour's.
     private var searches: [Endpoint: DiscoverySocket] = [:]
     /// When messages went out, as the host's sockets hear them, or came in; by their hashes.
     private var echoes: [Int: MonotonicTime] = [:]
@@ -156,7 +156,7 @@ final class DiscoveryRelay {
 
     // MARK: Sockets
 
-    /// Where there are too many, the one that has been idle for longest gives way.
+    /// If there are too many sockets, the one that has been idle for longest is evicted.
     private func socket(for asker: Endpoint, make: () throws(SystemError) -> DiscoverySocket)
         -> DiscoverySocket?
     {
@@ -172,7 +172,7 @@ final class DiscoveryRelay {
         return searches[asker]
     }
 
-    /// Follows the host's networks, and forgets what is over.
+    /// Follows changes of the host's networks, and drops expired entries.
     private func review() {
         let wanted = DiscoveryRelay.networks().flatMap { network in
             DiscoveryGroup.allCases.map { Membership(network: network, group: $0) }
@@ -194,7 +194,7 @@ final class DiscoveryRelay {
         driver.socketEvents.later(.seconds(5)) { [weak self] in self?.review() }
     }
 
-    /// It is bound to the group, and so leaves the host's own daemons their unicast.
+    /// The socket is bound to the group's address, so unicast still reaches the host's own daemons.
     private func join(_ membership: Membership) throws(SystemError) -> DiscoverySocket {
         let group = membership.group.endpoint
         return try DiscoverySocket(
@@ -206,7 +206,7 @@ final class DiscoveryRelay {
             }, received: { [unowned self] in heard($0, from: $1, as: membership) })
     }
 
-    /// One for each device that has a private address and multicast.
+    /// Returns a network for each device that has a private address and multicast.
     private static func networks() -> [Network] {
         var found: [Network] = []
         for device in (try? System.enumerateDevices()) ?? [] where device.multicastSupported {

@@ -1,4 +1,4 @@
-// One end of a drill: a sidecar's core and its sessions, without a workload.
+// A canary, one end of a drill: a sidecar's core and its sessions, without a workload.
 
 import Identity
 import NIOCore
@@ -24,10 +24,10 @@ final class CanarySidecar: PeerLinkDelegate {
     private var isHandling = false
     private var lastFlow: UInt64 = 0
     private var acceptedCount: UInt64 = 0
-    /// What it announces: announcements and certificates.
+    /// The canary's announcements and certificates.
     private(set) var announced: (records: [[UInt8]], certificates: [[UInt8]]) = ([], [])
 
-    /// An end of a flow is there, moved bytes, or was cut. The stream names the flow at both ends.
+    /// Called when an end of a flow opens, moves bytes, or is cut. The stream names the flow at both ends.
     var onEvent: (Event, StreamID) -> Void = { _, _ in }
 
     enum Event {
@@ -111,7 +111,7 @@ final class CanarySidecar: PeerLinkDelegate {
                 id: id, target: target, credential: credentials.current, on: events, delegate: self)
         case .closeLink(let id, let reason): links.removeValue(forKey: id)?.close(reason)
         case .send(let id, let frame): send(frame, on: id)
-        // There is one instance of each, which has an offered flow at once.
+        // Each canary has a single instance, which gets an offered flow at once.
         case .openStream(let flow, let id, let open, let permit),
             .offerStream(let flow, let id, let open, let permit):
             openStream(flow, id, open, permit)
@@ -193,8 +193,7 @@ final class CanarySidecar: PeerLinkDelegate {
     }
 }
 
-/// Where a canary flow's workload would be: it writes a little whenever it is asked to, and takes what
-/// comes.
+/// Stands in for a canary flow's workload: writes a little on request, and takes all input.
 final class CanaryEnd: StreamEnd {
     private let link: PeerLink
     private let permit: FlowPermit

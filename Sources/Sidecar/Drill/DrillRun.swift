@@ -117,7 +117,7 @@ final class DrillRun {
 }
 
 extension [UInt8] {
-    /// Of the kernel's randomness.
+    /// Random bytes from the kernel.
     fileprivate static func random(count: Int) -> [UInt8] {
         var random = SystemRandomNumberGenerator()
         return (0..<count).map { _ in random.next() }

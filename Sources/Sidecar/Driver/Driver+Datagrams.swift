@@ -144,7 +144,7 @@ extension Driver: DatagramOwner {
 
     func forgetAssociation(_ id: FlowHandle) { associations.remove(id) }
 
-    /// One look at all of them every few seconds, in place of a timer each.
+    /// Sweeps all associations every few seconds, instead of keeping a timer for each.
     private func sweepLater() {
         guard !isSweepScheduled else { return }
         isSweepScheduled = true
@@ -170,7 +170,7 @@ extension Driver: DatagramOwner {
         }
     }
 
-    /// Where there are too many, they end sooner. Looked at once a second.
+    /// If there are too many associations, they expire sooner. Checked once a second.
     private func hasRoomForAssociation() -> Bool {
         let now = MonotonicTime.current()
         if associations.count >= Limits.associationsMaximum, now - associationsClearedAt >= .seconds(1) {

@@ -1,4 +1,4 @@
-// What the core decides, carried out.
+// Carries out the core's effects.
 
 import CLinuxShims
 import Identity
@@ -63,7 +63,7 @@ extension Driver {
             metrics.count(record)
             records.append(record)
             spans?.append(record)
-            // Before the workload has its answer: its end may be the next that the launcher hears of.
+            // Sent before the workload has its answer: its exit may be the next event that the launcher sees.
             if let failure = record.refusalMessage { tellLauncher(.refused(failure)) }
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
         case .stopped: stopped()

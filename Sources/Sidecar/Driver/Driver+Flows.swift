@@ -18,7 +18,7 @@ struct Delivery {
     var link: LinkID
     var stream: StreamID
     var permit: FlowPermit
-    /// The caller's connection comes in place of its bytes.
+    /// The caller's sidecar lends its connection instead of forwarding the bytes.
     var lendsSocket: Bool
 }
 
@@ -105,10 +105,10 @@ extension Driver: FlowOwner {
         connector.start()
     }
 
-    /// Each such flow has two descriptors here, and one that found no room would take its whole session along.
+    /// A borrowed flow needs two descriptors here, and running out of them would end its whole session.
     private var hasRoomToBorrow: Bool { flows.count + borrowedCount < counters.descriptorsMaximum - 256 }
 
-    /// The last quarter of the descriptors is for flows that need but one.
+    /// The last quarter of the descriptors is for flows that need only one.
     private func tellWhetherBorrowing() {
         let share = (flows.count + borrowedCount) * 4 / max(1, counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
@@ -147,13 +147,13 @@ extension Driver: FlowOwner {
         let flow = FlowSocket(socket, handle: id, owner: self, events: socketEvents, isOutbound: false)
         flows[id] = flow
         feed(.delivered(id))
-        // What the stream holds comes inside `attach`.
+        // The stream's buffered bytes are delivered during `attach`.
         flow.join(link, delivery.stream)
         link.attach(delivery.stream, permit: delivery.permit, end: flow)
         flow.begin()
     }
 
-    /// The same, where the caller's connection is at hand, or on its way.
+    /// Like `adopt`, for a flow whose caller's connection has been lent, or is on its way.
     private func splice(_ socket: Int32, _ id: FlowHandle, _ delivery: Delivery, _ link: PeerLink) {
         let flow = SplicedFlow(socket, handle: id, permit: delivery.permit, owner: self, events: socketEvents)
         flows[id] = flow
@@ -164,7 +164,7 @@ extension Driver: FlowOwner {
         link.attach(delivery.stream, permit: delivery.permit, end: flow)
     }
 
-    /// Where the program listens. Before it runs there is nothing to be seen.
+    /// Finds the ports on which the program listens. Does nothing before it runs.
     func findPorts() {
         guard workloadProcess != nil, core.configuration.servesWhatListens else { return }
         do throws(SystemError) {
@@ -188,8 +188,8 @@ extension Driver: FlowOwner {
         }
     }
 
-    /// By the kernel's own word, for which it looks at those who listen alone: /proc/net/tcp has it walk through its table of
-    /// all connections, which takes milliseconds on a large host.
+    /// Asks the kernel for listening sockets only. Reading /proc/net/tcp would walk its table of all connections, which takes
+    /// milliseconds on a large host.
     private func listeners(hasDatagrams: Bool) throws(SystemError) -> [mesh_listener] {
         let socket = try diagnosisSocket()
         var found = [mesh_listener](repeating: mesh_listener(), count: Limits.listenersMaximum)
@@ -208,7 +208,7 @@ extension Driver: FlowOwner {
         return socket
     }
 
-    /// Of the workload, by TCP.
+    /// The workload's TCP connections.
     func connections() -> [mesh_connection] {
         guard let socket = try? diagnosisSocket() else { return [] }
         var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
@@ -216,8 +216,8 @@ extension Driver: FlowOwner {
         return Array(found.prefix(max(0, count)))
     }
 
-    /// By the kernel's table alone, since a connection would be the program's first, or take another's place. What can't be
-    /// seen is taken for open: the next caller finds out.
+    /// Uses only the kernel's table, since a test connection would be the program's first, or take another's place. A port whose
+    /// state can't be seen counts as open: the next caller finds out.
     func probe(_ port: ServicePort) {
         feed(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }

@@ -1,4 +1,4 @@
-// The own certificate: asked for at the start, renewed while the workload runs.
+// The sidecar's certificate: requested at the start, renewed while the workload runs.
 
 import Glibc
 import Identity
@@ -11,8 +11,8 @@ import Transport
 import Workloads
 
 extension Driver {
-    /// With new keys each time: nothing that is stolen of an old process or certificate lasts. One request at
-    /// a time: an issuer that comes back would answer all that waited.
+    /// Makes new keys each time, so that keys stolen from an old process or certificate don't last. One request at a time: an
+    /// issuer that comes back would answer all that waited.
     ///
     /// - Parameter joins: run beside other instances of the name, whatever their configuration.
     func requestCredential(joins: Bool = false) {
@@ -35,7 +35,7 @@ extension Driver {
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
                         policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
             case .failure(.refused) where !joins && (credentials != nil || launch.incarnation > 1):
-                // Who had a certificate is no newcomer, whatever has started beside it since.
+                // An instance that had a certificate is no newcomer, whatever has started beside it since.
                 requestCredential(joins: true)
             case .failure(let failure): notRenewed("\(failure)")
             }
@@ -58,10 +58,10 @@ extension Driver {
         return request
     }
 
-    /// Whether a runner has started it, which gives each of its launches a number.
+    /// Whether a runner started this launch; the runner gives each of its launches a number.
     var isKept: Bool { getenv(MeshPaths.instanceNumberName) != nil }
 
-    /// What can't be used is never taken over, at the start or later: the last good one stays.
+    /// An unusable credential is never adopted, at the start or later: the last good one stays.
     func adopt(_ credential: Credential) {
         if let problem = problem(of: credential) {
             return notRenewed(
@@ -97,8 +97,8 @@ extension Driver {
         feed(.renewalFailed(why))
     }
 
-    /// Why peers with this clock wouldn't take the certificate, or who holds a later bundle than it brings: it
-    /// is better said here than by each of them.
+    /// Why peers with this clock, or with a later trust bundle, would reject the certificate. That is better reported here than
+    /// by each peer.
     private func problem(of credential: Credential) -> String? {
         guard let issuer = credential.chain.first else { return "it comes without its issuer's" }
         if let current = credentials?.current.bundle {

@@ -29,7 +29,7 @@ extension Driver {
         for link in asked {
             link.ping { [loop] _ in
                 awaited -= 1
-                // Behind the frames that came with the answer.
+                // Runs after the frames that came with the answer.
                 if awaited == 0 { loop.execute { bound.value() } }
             }
         }

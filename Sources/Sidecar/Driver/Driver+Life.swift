@@ -1,4 +1,4 @@
-// From the launcher's first message to the end of the process.
+// The sidecar's life cycle, from the launcher's first message to the end of the process.
 
 import CLinuxShims
 import Glibc
@@ -174,7 +174,7 @@ extension Driver {
         drain(until: start + .seconds(1), leadingUntil: start + .milliseconds(300))
     }
 
-    /// The same without a wait, for a sidecar whose program runs on.
+    /// Like `finish` without the wait, for a sidecar whose program runs on.
     func stopAtOnce() {
         isSettling = true
         stage = .stopping
@@ -197,8 +197,7 @@ extension Driver {
         feed(.stop)
     }
 
-    /// Everything is said; what was written this turn leaves in the tasks that are queued already, and the
-    /// last spans in a moment.
+    /// The core has stopped. This turn's output leaves in the tasks that are queued already, and the last spans in a moment.
     func stopped() {
         let bound = NIOLoopBound(self, eventLoop: loop)
         loop.execute {

@@ -1,4 +1,4 @@
-// The node's end is this sidecar's business, too: its launcher starts the next one.
+// Handles the loss of the node: this sidecar's launcher starts the next one.
 
 import NIOCore
 import Primitives
@@ -7,15 +7,15 @@ import SystemIO
 import Transport
 import Workloads
 
-/// What a driver keeps of a node that it misses.
+/// The driver's state while its node is unreachable.
 struct NodeSearch {
     var absence = NodeAbsence()
     var request: Scheduled<Void>?
 }
 
 extension Driver {
-    /// Who made the socket that this process got from its launcher. Unlike its parent's number it stays the
-    /// launcher's once that has ended. 0 where it can't be said.
+    /// The process that made the launcher's socket. Unlike the parent's pid, it stays the launcher's after that has ended. 0 if
+    /// unknown.
     static var launcherProcessID: Int32 {
         Socket.peer(of: Sidecar.launcherSocket)?.process ?? 0
     }
@@ -26,7 +26,7 @@ extension Driver {
         search = NodeSearch()
     }
 
-    /// The connection is lost, or couldn't be made; more such words follow until there is a node.
+    /// Called when the connection is lost or can't be made, and repeatedly until there is a node.
     func missesNode() {
         isNodeConnected = false
         guard search.request == nil, stage != .stopping else { return }

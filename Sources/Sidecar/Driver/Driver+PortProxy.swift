@@ -59,7 +59,7 @@ extension Driver {
         return portProxy
     }
 
-    /// Why a new configuration can't be had: a port that this host doesn't give.
+    /// Why a new configuration can't be applied: a port that this host refuses.
     func publishingProblem(_ configuration: WorkloadConfiguration) -> String? {
         if isGateway, !configuration.isGateway {
             return
@@ -74,7 +74,7 @@ extension Driver {
         return nil
     }
 
-    /// -1 where the host doesn't let it be opened, which the log tells.
+    /// Returns -1, and logs why, if the host refuses the socket.
     private func publishedSocket(for publication: Publication) -> Int32 {
         if let known = publishedSockets.first(where: { publication.isServed(by: $0) }) { return known }
         let address = publication.address?.bytes ?? []

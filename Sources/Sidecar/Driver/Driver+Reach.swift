@@ -32,7 +32,7 @@ extension Driver {
         topics.call(route)
     }
 
-    /// A callee has connected that was asked to: the handshake is ours to begin.
+    /// A callee has connected back on request: this side begins the handshake.
     func called(_ socket: Int32, _ number: CallNumber) {
         guard let call = awaitedCalls.removeValue(forKey: number), let credential = credentials?.current
         else { return Socket.abort(socket) }

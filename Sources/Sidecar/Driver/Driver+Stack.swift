@@ -1,5 +1,4 @@
-// What the workload does through its TAP: on both datapaths whatever leaves the mesh, and on `slirp` the
-// mesh itself.
+// The workload's traffic through its TAP: on both datapaths whatever leaves the mesh, and on `slirp` the mesh's too.
 
 import CLinuxShims
 import Glibc
@@ -132,8 +131,7 @@ extension Driver: StackClientDelegate {
 
     // MARK: Listeners
 
-    /// On `slirp` a listener is an entry, which the stack knows; of others it asks before it completes a
-    /// connection.
+    /// On `slirp` a listener is an entry in the stack. For other endpoints the stack asks before it completes a connection.
     func listenInStack(_ address: IPAddress, _ port: ServicePort) {
         let endpoint = Endpoint(address, port.port)
         stackListeners.insert(StackListener(endpoint, port.protocol))
@@ -194,7 +192,7 @@ extension Driver: StackClientDelegate {
         guard launch.incarnation > 1 || hasLostStack else { return [] }
         return connections().compactMap { connection in
             let destination = IPv4Address(number: connection.destination)
-            // On `veth` the mesh's own go another way.
+            // On `veth`, connections within the mesh bypass the stack.
             let isCarried =
                 range.contains(destination)
                 ? isSlirp && range.isDialled(destination) : core.ranges.alias?.contains(destination) != true
@@ -216,7 +214,7 @@ extension Driver: StackClientDelegate {
 /// Asks the launcher, which executes what the sidecar's filter doesn't let it.
 private final class LauncherStackStarter: StackStarter {
     private let launcher: Int32
-    /// Where the process writes what it has to say.
+    /// The descriptor for the process's log.
     private let log: Int32
 
     init(launcher: Int32, log: Int32) {

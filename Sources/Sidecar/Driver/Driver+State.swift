@@ -46,7 +46,7 @@ extension Driver {
         }
     }
 
-    /// Once the listener for `state.mesh` is wanted, and before the namespaces may be there.
+    /// Called once the listener for `state.mesh` is wanted, possibly before the namespaces exist.
     func startState() {
         guard let state, state.settings == nil, let stateSlot, let domain = credentials?.current.bundle.id,
             let eventual = StateGroup(ReplicaGroup.eventual(of: workload, in: domain)),
@@ -100,7 +100,7 @@ extension Driver {
         }
     }
 
-    /// A launch fails by it. Under a program that runs, only the connections to the state end.
+    /// The state's end fails a launch. Once the program runs, only its connections to the state end.
     private func stateEnded(_ why: String?) {
         leadsState = false
         let text =

@@ -35,12 +35,12 @@ final class Driver {
     let workload: WorkloadName
     let logger: Logger
     let records: RecordWriter
-    /// Itself, once it has begun: whom the writer's thread tells how it gets on.
+    /// This driver, once it has begun: the record writer's thread reports to it.
     let recordsOwner: NIOLoopBoundBox<Driver?>
     let startedAt = Now.current()
 
     var core: SidecarCore
-    /// Those that came while another was being handled.
+    /// Inputs that came while another was being handled.
     private var inputs: [SidecarCore.Input] = []
     private var effects: [SidecarCore.Effect] = []
     private var isHandling = false
@@ -63,24 +63,24 @@ final class Driver {
     lazy var listeners = Listeners(events: socketEvents, sockets: meshListeners) { [unowned self] in
         dialled($0, local: $1, remote: $2)
     }
-    /// What the workload sent to where nobody listens, until its callee has been asked.
+    /// The workload's dials that found no listener, held until their callee has been asked.
     var heldDials: [HeldDialID: () -> Void] = [:]
     var lastHeldDial: UInt64 = 0
-    /// The kernel holds them in M.
+    /// Whether the kernel holds such dials in M.
     var holdsDials = false
     var datagramListeners: [Endpoint: DatagramListener] = [:]
     lazy var callerPorts = CallerPorts { [unowned self] in datagramListeners[$0] != nil }
     lazy var ownPorts = OwnPorts(sockets: sockets, events: socketEvents)
     /// Nil without `lan: discover`.
     var discovery: DiscoveryRelay?
-    /// Those flows that are UDP associations.
+    /// The flows that are UDP associations.
     var associations: Set<FlowHandle> = []
     var isSweepScheduled = false
     var associationsClearedAt = MonotonicTime(nanoseconds: 0)
-    /// For port unreachable; made at their first use.
+    /// Sockets for ICMP port unreachable; made at their first use.
     var errorSockets: [SocketKind: Int32] = [:]
     var peerListener: PeerListener?
-    /// Of this host, as its node says.
+    /// This host's zone, as its node reports it.
     var zone: Zone?
     var admin: AdminSocket?
     var credentials: CredentialSource?
@@ -100,7 +100,7 @@ final class Driver {
     var stackCounters = StackCounters()
     /// A process that carried connections is gone.
     var hasLostStack = false
-    /// What was allowed before there was a stack to tell.
+    /// Endpoints that were allowed before the stack existed.
     var earlyAllowances: [(Endpoint, MonotonicTime?)] = []
     var earlyRanges: [(EgressRange, MonotonicTime?)] = []
     /// Peers' ports that the workload may dial, on `slirp`.
@@ -127,15 +127,15 @@ final class Driver {
     // MARK: State
 
     var stateSlot: StateSlot?
-    /// Of a strong state.
+    /// How a strong state's group begins.
     var stateFounding: GroupFile.Beginning?
     var leadsState = false
     var stateTrouble: GroupTrouble?
     var state: StateService?
     lazy var channels = ChannelHub(self)
-    /// What is there of it has been read, or takes longer than the launch waits for.
+    /// True until the state has read its files, or the launch stops waiting for that.
     var isStateAwaited = false
-    /// Since when nothing else but callees keeps the program from running.
+    /// Since when the program's start has waited for callees alone.
     var calleesAwaitedSince: NIODeadline?
     var calleesTimer: Scheduled<Void>?
 
@@ -143,16 +143,16 @@ final class Driver {
 
     var links: [LinkID: PeerLink] = [:]
     var acceptedLinkCount: UInt64 = 0
-    /// Whom callees connect to that were asked to.
+    /// Links that wait for a callee to connect back.
     var awaitedCalls: [CallNumber: (link: LinkID, target: DialTarget)] = [:]
     var handshakes = HandshakeSlots<LinkID>()
-    /// Before it, a failed handshake is counted and not logged.
+    /// Before this time, a failed handshake is counted and not logged.
     var nextHandshakeWarning = MonotonicTime(nanoseconds: 0)
     var isCipherPrepared = false
     var flows: [FlowHandle: any WorkloadFlow] = [:]
-    /// Those of them that have the caller's connection.
+    /// The number of flows that have borrowed the caller's connection.
     var borrowedCount = 0
-    /// What peers were told.
+    /// Whether peers were told that this sidecar borrows connections.
     var isBorrowing = true
     var deliveries: [FlowHandle: Delivery] = [:]
     /// Flows that an instance of their callee was asked for, and hasn't taken yet.
@@ -177,7 +177,7 @@ final class Driver {
     var isOrphan = false
     /// `LaunchProtocolLevel`; 0 for a launcher that hasn't said it.
     var launcherSpeech: UInt64 = 0
-    /// It makes way for the next sidecar.
+    /// This sidecar is making way for the next one.
     var isReplaced = false
     var isTrimScheduled = false
     lazy var idleMemory = IdleMemory(eventLoop: loop)
@@ -188,17 +188,17 @@ final class Driver {
     var drill: DrillRun?
     var counters = SidecarCounters()
     var cutLatencies = CutLatencies()
-    /// Of the policy in force; nil while it is the first that this sidecar has known.
+    /// The change to the policy in force; nil while that is the first policy this sidecar has known.
     var policyChange: PolicyChange?
-    /// Flows that peers ended for want of permission, since the last change of policy, the last ones last.
+    /// Flows that peers ended for want of permission, since the last change of policy, oldest first.
     var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
-    /// When what is being handled came, or was due: cuts are measured from then.
+    /// When the current input came, or was due: cuts are measured from then.
     var handledSince = MonotonicTime(nanoseconds: 0)
-    /// A peer ends a flow.
+    /// A peer's reset of a flow is being handled.
     var isHandlingReset = false
 
     enum Stage { case starting, ready, stopping }
-    /// The workload has ended, and what it did last is looked for.
+    /// The workload has ended, and its last traffic is being collected.
     var isSettling = false
 
     init(launch: SidecarStart, configuration: WorkloadConfiguration, loop: any EventLoop, logger: Logger) {
@@ -274,7 +274,7 @@ final class Driver {
         case .frame(_, .reset): isHandlingReset = true
         default: break
         }
-        // When whatever it takes away was over: a deadline's own time, else now.
+        // The moment at which this input ends permissions: a deadline's own time, else now.
         handledSince = now.monotonic
         if case .deadline = input, let due = core.nextDeadline { handledSince = min(due, now.monotonic) }
         var effects: [SidecarCore.Effect] = []

@@ -9,7 +9,7 @@ import Transport
 import Workloads
 
 final class PeerListener {
-    /// What announcements carry, the best first.
+    /// The endpoints that announcements carry, the best first.
     var endpoints: [Endpoint] {
         guard !isChosen else { return Array(own.prefix(PeerListener.endpointsMaximum)) }
         // Callers on this host come directly; others by the node's port, or by this one's where they may.
@@ -17,21 +17,21 @@ final class PeerListener {
         let far = own.filter { !$0.address.isLoopback }
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))
     }
-    /// Where a peer may connect that was asked to.
+    /// The endpoints at which a peer may connect back on request.
     var callable: [Endpoint] { isChosen ? own.filter { !$0.address.isLoopback } : node }
     private let own: [Endpoint]
     /// Where others reach this sidecar through its host's node.
     private var node: [Endpoint] = []
-    /// Hosts through which it is reached where nobody can connect to this one.
+    /// Relays through which this sidecar is reached if nobody can connect to its host.
     private(set) var relays: [Endpoint] = []
-    /// Whether the config says where peers come in, and nobody else does.
+    /// Whether the config alone decides where peers connect.
     private let isChosen: Bool
     private var isGiven = false
     private let acceptor: PeerAcceptor
     private let called: (Int32, CallNumber) -> Void
     private let accept: (Int32) -> Void
     private let loop: any EventLoop
-    /// Itself, until it is closed: whom the acceptor's thread hands connections to.
+    /// This listener, until it is closed: the acceptor's thread hands connections to it.
     private let owner: NIOLoopBoundBox<PeerListener?>
 
     /// Opens the sockets that the configuration names, or one on all addresses and a free port. Connections
@@ -40,7 +40,7 @@ final class PeerListener {
     /// - Parameters:
     ///   - local: a path where sidecars of the same user on this host connect, unless the configuration says where peers
     ///     come in.
-    ///   - called: called on the loop with a connection that a peer was asked for, and the number by which.
+    ///   - called: called on the loop with a connection that a peer was asked for, and that request's number.
     ///   - accept: called on the loop with each other one whose first flight is right. Both take the socket over.
     init(
         _ configuration: WorkloadConfiguration, on loop: any EventLoop, local: String? = nil,
@@ -68,7 +68,7 @@ final class PeerListener {
         let owner = NIOLoopBoundBox<PeerListener?>.makeEmptyBox(eventLoop: loop)
         self.owner = owner
         var listeners = sockets.map(\.socket)
-        // Without it they come by TCP.
+        // Without this socket local peers connect by TCP.
         if !isChosen, let local, let near = try? Socket.listenUnix(at: local, backlog: 4096) {
             listeners.append(near)
         }
@@ -81,12 +81,12 @@ final class PeerListener {
         owner.value = self
     }
 
-    /// Takes the connections of those who know one of these.
+    /// Accepts connections of peers that know one of these keys.
     func use(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.use(keys) }
 
     /// Peers may connect to these endpoints of the node, which hands the connections over by a unix socket.
     ///
-    /// - Returns: whether `endpoints` are others now.
+    /// - Returns: whether `endpoints` have changed.
     func isReached(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {

@@ -9,7 +9,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// What a client's flow holds beside its socket.
+/// The state of an outside client's flow, apart from its socket.
 struct OutsideClient {
     let line: Publication
     /// Called once, when the flow is over.

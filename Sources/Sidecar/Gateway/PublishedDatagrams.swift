@@ -17,7 +17,7 @@ final class PublishedDatagrams: SocketHandler {
     private unowned let driver: Driver
     /// For each client with an association: where answers go, and from which address of the host.
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
-    /// Of the datagram that is being handled.
+    /// The addresses of the datagram that is being handled.
     private var current = mesh_datagram_ends()
     /// Clients that were refused since the last rules; one record each.
     private var refused: Set<IPAddress> = []

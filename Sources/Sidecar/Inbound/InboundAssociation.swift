@@ -22,7 +22,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     let handle: FlowHandle
     private var routes: ArraySlice<WorkloadRoute>
-    /// Nil once they are in `routes`.
+    /// Makes the fallback routes; nil once they are in `routes`.
     private var restOfRoutes: (() -> [WorkloadRoute])?
     private let loop: any EventLoop
     private let sockets: NamespaceThread
@@ -32,7 +32,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     private var context: ChannelHandlerContext?
     /// The port that was asked.
     private(set) var destination: Endpoint?
-    /// Under which it stands in `callerPorts`.
+    /// This association's key in `callerPorts`.
     private var source: Endpoint?
     /// Writes a datagram for a port of the workload into its TAP; nil where there is a socket.
     private var frames: (([UInt8], UInt16) -> Void)?
@@ -43,9 +43,9 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     private var target: SocketAddress?
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
-    /// What to send again on the next route; nil once the workload has answered.
+    /// Datagrams to send again on the next route; nil once the workload has answered.
     private var unanswered: [ByteBuffer]? = []
-    /// What came before the socket was NIO's.
+    /// Datagrams that came before NIO had the socket.
     private var held: [ByteBuffer] = []
     private(set) var lastUse = MonotonicTime.current()
     private var isOver = false
@@ -98,7 +98,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
         return true
     }
 
-    /// In place of a socket.
+    /// Delivers by frames instead of a socket.
     func open(from source: Endpoint, to destination: Endpoint, frames: @escaping ([UInt8], UInt16) -> Void) {
         self.source = source
         self.destination = destination
@@ -159,7 +159,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard context === self.context else { return }
-        // What was reported stays with the socket, and wakes the loop, until it is read.
+        // A reported error stays with the socket, and wakes the loop, until it is read.
         var byte: UInt8 = 0
         while recv(descriptor, &byte, 1, Int32(MSG_ERRQUEUE) | Int32(MSG_DONTWAIT)) >= 0 {}
         guard !isOver, let error = error as? IOError, error.errnoCode == ECONNREFUSED else {

@@ -99,7 +99,7 @@ final class OwnPorts {
     }
 }
 
-/// One of two connections that pass their bytes to each other.
+/// The handler of either of two connections that pass their bytes to each other.
 private final class ConnectionEnd: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

@@ -8,11 +8,11 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-/// One attempt to connect to the workload, over one or more routes.
+/// An attempt to connect to the workload, over one or more routes.
 ///
-/// The next route is tried only when the kernel refused the connection: nothing listens there. On one
-/// machine a connection is made inside connect(2), or nearly so, and the second call says so; a full
-/// backlog is the exception, for which the socket is asked again, ever later.
+/// The next route is tried only when the kernel refused the connection: nothing listens there. On one machine a connection is
+/// made inside connect(2), or nearly so, and the second call says so; a full backlog is the exception, for which the socket is
+/// checked again at growing intervals.
 final class WorkloadConnector {
     enum Outcome {
         /// A connected socket, which the receiver owns.
@@ -27,10 +27,10 @@ final class WorkloadConnector {
     private var triedRest = false
     private var round = 0
     private let deadline: NIODeadline
-    /// Until then a refusal is a program that is still starting.
+    /// Until then a refusal means that the program is still starting.
     private let retryDeadline: NIODeadline
     private var refusalDelay = TimeAmount.milliseconds(1)
-    /// A program that is about to listen does so within milliseconds; later ones are asked ever less.
+    /// A program that is about to listen does so within milliseconds; after that, retries back off.
     private var quickRetries = 50
     private var retry: Scheduled<Void>?
     private var pending: Int32 = -1
@@ -80,8 +80,8 @@ final class WorkloadConnector {
         start()
     }
 
-    /// While the program is still starting, the rest are tried every eighth time only: it is the
-    /// program's processor that all this asking takes.
+    /// While the program is still starting, the fallback routes are tried only every eighth time: the attempts take processor
+    /// time from the program.
     private func nextRoute() -> WorkloadRoute? {
         if let route = routes.popFirst() { return route }
         guard !triedRest, round % 8 == 0 || .now() >= retryDeadline else { return nil }

@@ -32,8 +32,8 @@ struct WorkloadRoute {
 struct WorkloadRoutes {
     /// To the own address, then to 127.0.0.1, for programs that listen on that alone.
     var first: [WorkloadRoute]
-    /// For programs that listen on IPv6 alone: where all of `first` are refused. Not made before, since
-    /// nearly every program takes one of those.
+    /// Fallback routes for programs that listen on IPv6 alone. Made only once all of `first` are refused, since nearly every
+    /// program takes one of those.
     var rest: () -> [WorkloadRoute] = { [] }
 
     /// The address by which the workload dials the caller, with the caller's port; nil for a client from outside.

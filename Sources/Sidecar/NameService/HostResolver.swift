@@ -9,9 +9,9 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Asks it on threads, since it blocks: so many at once, and what comes beyond waits for its turn.
+/// Runs the blocking lookups on a limited number of threads; further ones wait for their turn.
 final class HostResolver {
-    /// What the host's name servers answer to a question for records.
+    /// The answer of the host's name servers to a query for records.
     enum Records: Sendable {
         /// Their whole response.
         case response([UInt8])

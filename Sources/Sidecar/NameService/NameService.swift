@@ -63,7 +63,7 @@ final class NameService {
             streams: try listeners.open(endpoint))
     }
 
-    /// The same in the workload's own network, for a program that doesn't want that port itself.
+    /// Also serves on the workload's loopback, unless the program wants that port itself.
     func openLoopback(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
         let isImage = !configuration.image.name.isEmpty
         // A name server that doesn't name its port serves `any`.
@@ -146,8 +146,8 @@ final class NameService {
 
     // MARK: Questions
 
-    /// One message of a resolver. What can't be read is answered so, or dropped where there is nothing to
-    /// answer to; a question past the limit is dropped too, and the resolver asks again.
+    /// Handles a resolver's message. A malformed one gets an error, or is dropped if it can't be answered; a question past the
+    /// limit is dropped too, and the resolver asks again.
     func received(_ message: [UInt8], _ reply: Reply) {
         let question: DNSQuestion
         do {

@@ -5,7 +5,7 @@ import CLinuxShims
 enum HeldDialReader {
     private static let batch = 64
 
-    /// What has come, each with the number by which it is let go.
+    /// The packets that have arrived, each with the number that releases it.
     static func next(_ descriptor: Int32) -> [HeldPacket] {
         var packets: [HeldPacket] = []
         var found = mesh_held_dial()
@@ -19,6 +19,6 @@ enum HeldDialReader {
 
 struct HeldPacket: Sendable {
     let number: UInt32
-    /// Its beginning, from the IP header on.
+    /// The packet's first bytes, from the IP header on.
     let bytes: [UInt8]
 }

@@ -39,7 +39,7 @@ struct SocketKind: Hashable, Sendable {
     static let workloadTCP = SocketKind(location: .workload, use: .streams)
 }
 
-/// What the thread tells the event loop.
+/// Events that the thread reports to the event loop.
 enum NamespaceEvent: Sendable {
     /// The namespaces' sockets can be had once `network` has come. Its descriptors belong to the thread,
     /// but for the TAP's, which is given here, as a published socket is, and a kept one.
@@ -125,10 +125,10 @@ final class NamespaceThread: Sendable {
         }
     }
 
-    /// Goes there permanently.
+    /// Moves the calling thread into the namespace permanently.
     private func enter(_ location: SocketKind.Location, _ namespace: Int32) -> Bool {
         let result = mesh_enter_namespace(namespace, Int32(MESH_NEW_NETWORK))
-        // In words only where it is needed, since these take a millisecond of each launch.
+        // The error's text is made only on failure, since it would cost each launch a millisecond.
         let failure = result == 0 ? nil : SystemError("setns(\(location))")
         close(namespace)
         Confinement.stayInNamespace()
@@ -277,7 +277,7 @@ private final class SocketPool: @unchecked Sendable {
 
     private func bell(_ location: SocketKind.Location) -> WakeupPipe { location == .mesh ? mesh : workload }
 
-    /// Becomes readable when the thread of that place should look at the stock.
+    /// Becomes readable when the thread of that namespace should look at the stock.
     func requests(_ location: SocketKind.Location) -> Int32 { bell(location).hearing }
 
     /// - Parameter keepingReady: sockets in M for TCP, before the first is asked for.

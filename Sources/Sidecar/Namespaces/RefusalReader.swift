@@ -14,7 +14,7 @@ struct RefusalReader {
 
     var isOpen: Bool { socket >= 0 }
 
-    /// What has come, each once. What comes faster than it is read is dropped by the kernel.
+    /// The new refusals, each once. The kernel drops those that come faster than they are read.
     func next() -> [RefusedDial] {
         var dials: [RefusedDial] = []
         var bytes = [UInt8](repeating: 0, count: 128)

@@ -1,4 +1,4 @@
-// What the threads need that enter the workload's network namespaces.
+// System calls of the threads that enter the workload's network namespaces.
 
 import CLinuxShims
 import Glibc

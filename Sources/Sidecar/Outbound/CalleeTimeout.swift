@@ -1,4 +1,4 @@
-// What a program's start waits for of its callees.
+// Delays a program's start until its callees' ports are known.
 
 import NIOCore
 import Primitives
@@ -37,7 +37,7 @@ extension Driver {
 }
 
 extension Limits {
-    /// What a program's start waits for the announcements of callees, and for sessions with those announced.
+    /// How long a program's start waits for the announcements of callees, and for sessions with those announced.
     static let calleeAnnouncementTimeout = MonotonicTime.Duration.milliseconds(20)
     static let calleeMeetingTimeout = MonotonicTime.Duration.milliseconds(500)
 }

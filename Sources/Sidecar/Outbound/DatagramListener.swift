@@ -141,19 +141,19 @@ final class DatagramListener: ChannelInboundHandler {
         return MonotonicTime.current() < until
     }
 
-    /// Forgets what is over.
+    /// Drops expired entries.
     func sweep(at now: MonotonicTime) {
         silenced = silenced.filter { $0.value > now }
     }
 }
 
-/// Who keeps associations.
+/// The owner of UDP associations.
 protocol DatagramOwner: FlowOwner {
     /// Nil where a limit is reached.
     func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made?
     func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint)
-    /// Where a callee answers from an endpoint that may not have been asked: what listens there, or is made to,
-    /// for guests alone.
+    /// For a callee that answers from an endpoint that may not have been dialled: the listener there, or a new one for guests
+    /// alone.
     func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener?
     func guestsLeft(_ listener: DatagramListener)
     /// Tells the workload that nothing takes what it sent from `source` to `destination`.
@@ -169,7 +169,7 @@ final class OutboundAssociation: Association {
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
     private var held: [ByteBuffer] = []
-    /// Of the callee's other ports, those that have answered.
+    /// Listeners for the callee's other ports that have answered.
     private var others: [UInt16: DatagramListener] = [:]
     /// Where answers come from at the moment; nil where there is no room for one more port.
     private var answering: DatagramListener?

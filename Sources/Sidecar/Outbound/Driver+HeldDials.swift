@@ -9,7 +9,8 @@ import Transport
 import Workloads
 
 extension Driver {
-    /// - Parameter release: called once, when there is a listener or the callee has none. Whoever holds it looks by itself.
+    /// - Parameter release: called once, when there is a listener or the callee has none. The code that holds the dial checks
+    ///   which.
     func hold(_ dial: RefusedDial, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, stage != .stopping else { return release() }
         lastHeldDial += 1
@@ -20,7 +21,7 @@ extension Driver {
 
     func releaseDial(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
 
-    /// On `veth` the kernel holds them, where it can.
+    /// On `veth` the kernel holds such dials, where it can.
     func held(_ dials: [HeldPacket]) {
         for packet in dials {
             guard let dial = RefusedDial(sent: packet.bytes) else {
@@ -61,7 +62,8 @@ extension Driver {
         }
     }
 
-    /// They have been refused. Where the kernel couldn't hold them the callee is asked all the same, for the next try.
+    /// Handles dials that the kernel has refused. Where the kernel couldn't hold them the callee is asked all the same, for the
+    /// next try.
     func refused(_ dials: [RefusedDial]) {
         for dial in dials {
             feed(.dialRefused(dial))

@@ -1,4 +1,4 @@
-// Flows of the workload that an instance of their callee is asked for, while others could take them.
+// Outbound flows that are offered to one instance of their callee, while others could take them.
 
 import Identity
 import NIOCore
@@ -30,7 +30,7 @@ extension Driver {
         feed(.streamOpened(id, stream))
     }
 
-    /// The instance took it.
+    /// The instance accepted the offered flow.
     func joinStream(_ id: FlowHandle) {
         guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
         offer.link.hand(offer.stream, to: flow)
@@ -38,7 +38,7 @@ extension Driver {
     }
 }
 
-/// The end of a stream that nobody has taken. What becomes of it the core hears from the link.
+/// The end of a stream that nobody has taken. The link tells the core what becomes of it.
 private final class OfferedEnd: StreamEnd {
     func receive(_ bytes: ByteBuffer) {}
     func receiveDatagram(_ bytes: ByteBuffer) {}

@@ -96,7 +96,7 @@ private final class Listener: SocketHandler {
         }
     }
 
-    /// It must leave the event loop by itself, since the launcher has the socket, too.
+    /// The socket must be unwatched explicitly, since the launcher has it open, too.
     func end() {
         isOpen = false
         events.unwatch(socket)

@@ -15,11 +15,11 @@ final class MeshListeners {
     private var isKeeping = false
     private var isLeftOpen = false
     private var open: [String: Int32] = [:]
-    /// An earlier sidecar's, that haven't been asked for.
+    /// Sockets of an earlier sidecar that haven't been asked for.
     private var left: [String: Int32] = [:]
 
     private static let backlog: Int32 = 4096
-    /// In which callees say where they listen, as a rule.
+    /// The time within which callees usually report where they listen.
     private static let timeout = TimeAmount.seconds(5)
 
     /// - Parameter tell: says something to the launcher.
@@ -64,7 +64,7 @@ final class MeshListeners {
 
     // MARK: The launcher
 
-    /// It has said that it keeps sockets.
+    /// The launcher has said that it keeps sockets.
     func beginKeeping() {
         guard !isKeeping else { return }
         isKeeping = true
@@ -74,7 +74,7 @@ final class MeshListeners {
     /// From now on no socket is closed: the next sidecar gets them, with the connections that wait there.
     func leaveOpen() { isLeftOpen = true }
 
-    /// What the last sidecar had under this name.
+    /// Takes the socket that the previous sidecar had under this name.
     func take(_ name: String, _ socket: Int32?) {
         guard let socket else { return }
         if left.isEmpty {

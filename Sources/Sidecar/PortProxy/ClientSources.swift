@@ -1,11 +1,11 @@
-// From which address the program sees a client from outside, whether that came by a port of its own or by a gateway.
+// The source address by which the program sees an outside client, whether it came by the program's own port or by a gateway.
 
 import Identity
 import Primitives
 import Synchronization
 import Workloads
 
-/// One table for the port proxy's thread and the event loop.
+/// The table that the port proxy's thread and the event loop share.
 final class SharedSubstituteAddresses: Sendable {
     private let table = Mutex(SubstituteAddresses())
 

@@ -1,4 +1,4 @@
-// What the two ends of a connection say, passed on.
+// Copies bytes between the two ends of a connection.
 
 import CLinuxShims
 import Glibc
@@ -27,7 +27,7 @@ extension PortProxy {
             }
             if events & UInt32(MESH_READY_OUT) != 0 {
                 joined(connection)
-                // Its readiness was told by this event, and won't be again.
+                // This event reported the socket's readiness, and it won't be reported again.
                 _ = move(connection, isFromClient: false, isToTheEnd: true)
             }
             return
@@ -41,7 +41,7 @@ extension PortProxy {
         }
     }
 
-    /// Sends what waited, and then what the other side has to say since. False: the connection is over.
+    /// Sends the buffered bytes, and then the other side's new input. False: the connection is over.
     func flush(_ connection: UnsafeMutablePointer<PortProxyConnection>, toClient: Bool) -> Bool {
         if toClient {
             if connection.pointee.toClient.isEmpty { return true }
@@ -59,7 +59,7 @@ extension PortProxy {
         return move(connection, isFromClient: !toClient, isToTheEnd: true)
     }
 
-    /// Passes on what one side has said. False: the connection is over.
+    /// Forwards one side's input. False: the connection is over.
     ///
     /// - Parameter isToTheEnd: a read that wasn't filled may have more, or an end, behind it.
     func move(
@@ -107,7 +107,7 @@ extension PortProxy {
         return true
     }
 
-    /// One side has said all. The other goes on.
+    /// Handles one side's half-close. The other direction stays open.
     func ended(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool) -> Bool {
         if isClient {
             connection.pointee.hasClientEnded = true

@@ -44,7 +44,7 @@ extension PortProxy {
         return PortShares(maximum: connectionsMaximum).hasRoom(own: listeners[index].load.count, all: all)
     }
 
-    /// The rest stays in the kernel's queue, until some have gone.
+    /// Further clients stay in the kernel's queue until some connections have ended.
     private func stopAccepting(_ index: Int) {
         listeners[index].isFull = true
         _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
@@ -109,14 +109,14 @@ extension PortProxy {
         spare.append(connection)
     }
 
-    /// What the program is told of its client; empty for nothing.
+    /// The PROXY protocol header that tells the program of its client; empty for none.
     private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
         guard let kind = line(of: connection)?.header, kind != .none else { return [] }
         let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
         return ProxyProtocol.header(kind, from: connection.pointee.source, to: server)
     }
 
-    /// The header of a client that speaks for others.
+    /// Reads the PROXY protocol header of a client that is itself a proxy.
     func sendHeader(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let count = recv(
             connection.pointee.client, scratch.baseAddress!, ProxyProtocol.headerBytesMaximum, Int32(MSG_PEEK)
@@ -211,7 +211,7 @@ extension PortProxy {
         header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
         _ = connection.pointee.toWorkload.send(to: connection.pointee.workload)
         note(.opened, connection)
-        // What is there already is told at once. A client that spoke for others is known already, and its bytes too.
+        // epoll reports pending input at once. A client that sent a PROXY header is registered already, so it is read here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
             _ = move(connection, isFromClient: true, isToTheEnd: true)

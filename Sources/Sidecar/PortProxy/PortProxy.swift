@@ -35,12 +35,12 @@ final class PortProxy: @unchecked Sendable {
         var isOpen = false
         /// Which entry of the rules it serves; nil for none.
         var entry: Int?
-        /// By which the workload was last reached, from clients' own addresses and from those that stand for them.
+        /// The routes that last reached the workload, from clients' own addresses and from stand-in addresses.
         var route = PortProxyRoute.client
         var standInRoute = PortProxyRoute.standIn
         var hasBeenReached = false
         let load = PortLoad()
-        /// It has its share of the connections, and more wait in the kernel's queue.
+        /// The port has its share of the connections, and more wait in the kernel's queue.
         var isFull = false
     }
 
@@ -52,7 +52,7 @@ final class PortProxy: @unchecked Sendable {
     let log: @Sendable (String) -> Void
     let connectionsMaximum: Int
 
-    // MARK: The thread's
+    // MARK: The thread's state
 
     let epoll: Int32
     let sockets: NamespaceThread
@@ -67,11 +67,11 @@ final class PortProxy: @unchecked Sendable {
     let substitutes: SharedSubstituteAddresses
     var reports: [PortProxyReport] = []
     var arrivals: [PortProxyArrival] = []
-    /// Until then a refusal is a program that is still starting.
+    /// Until then a refusal means that the program is still starting.
     var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
     let descriptorsMaximum: Int
-    /// No connection has one above it.
+    /// No connection has a higher descriptor.
     var highestDescriptor = 0
     var spare: [UnsafeMutablePointer<PortProxyConnection>] = []
     var lastNumber: UInt64 = 0
@@ -108,7 +108,7 @@ final class PortProxy: @unchecked Sendable {
         tell = report
         self.log = log
         self.descriptorsMaximum = descriptorsMaximum
-        // Two descriptors each, and half of all are the mesh's own flows'.
+        // A connection takes two descriptors, and half of all descriptors are left to the mesh's flows.
         connectionsMaximum = min(Limits.portProxyConnectionsMaximum, max(64, descriptorsMaximum / 4))
         // Zero is nil, and pages that are never written take no memory.
         byDescriptor = calloc(descriptorsMaximum, MemoryLayout<UnsafeRawPointer>.stride)
@@ -119,7 +119,7 @@ final class PortProxy: @unchecked Sendable {
 
     // MARK: From the event loop
 
-    /// Decides by `rules` from now on, also of those who are in.
+    /// Applies `rules` from now on, to connected clients too.
     ///
     /// - Parameters:
     ///   - sockets: one for each of their entries; -1 where it couldn't be opened.
@@ -135,7 +135,7 @@ final class PortProxy: @unchecked Sendable {
         }
     }
 
-    /// New clients wait in the kernel's queues; those that are in stay.
+    /// New clients wait in the kernel's queues; connected ones stay.
     func stopAccepting() {
         post { [self] in
             hasStopped = true
@@ -165,7 +165,7 @@ final class PortProxy: @unchecked Sendable {
         return answer.take() ?? []
     }
 
-    /// What the thread says to one that waits for it.
+    /// The thread's answer to a caller that waits for it.
     private final class Answer: @unchecked Sendable {
         typealias Value = [PortProxyReport]
         private let lock = ThreadLock()
@@ -287,12 +287,12 @@ final class PortProxy: @unchecked Sendable {
 
     func decision(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
-        // Its proxy was let in; for whom it speaks is asked once that is known.
+        // The proxy was admitted; the client behind it is judged once the header names it.
         if connection.pointee.stage == .sendingHeader { return rules.entries[entry].decision }
         return rules.decision(entry, client: connection.pointee.source.address)
     }
 
-    /// What can't wait for an event.
+    /// Does the work that can't wait for an event.
     func goOn() {
         let moves = again
         again.removeAll(keepingCapacity: true)
@@ -362,7 +362,7 @@ final class PortProxy: @unchecked Sendable {
 }
 
 extension IPAddress {
-    /// Whether it means this host to whoever reads it: no other network namespace can have it.
+    /// Whether the address always means the local host: no other network namespace can have it.
     var isOfHostAlone: Bool {
         guard let number = v4 else { return high == 0 && low <= 1 }
         return number >> 24 == 127 || number >> 24 == 0

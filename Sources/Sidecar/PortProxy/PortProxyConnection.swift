@@ -1,5 +1,5 @@
-// One client from outside, and its connection to the workload: plain memory, so that the port proxy moves bytes without
-// counting references.
+// An outside client and its connection to the workload: plain memory, so that the port proxy moves bytes without counting
+// references.
 
 import Glibc
 import Identity
@@ -9,7 +9,7 @@ import Workloads
 
 struct PortProxyConnection {
     enum Stage {
-        /// It must first say for whom it speaks.
+        /// The client must first send its PROXY protocol header.
         case sendingHeader
         /// The workload hasn't answered yet.
         case connecting
@@ -21,7 +21,7 @@ struct PortProxyConnection {
     var listener: Int
     var client: Int32
     var workload: Int32 = -1
-    /// As it came, or as its proxy says.
+    /// The client's endpoint, from the socket or from its proxy's header.
     var source: Endpoint
     var stage: Stage
     var route = PortProxyRoute.client
@@ -66,19 +66,18 @@ struct PortProxyArrival: Sendable {
     let socket: Int32
     let client: Endpoint
     let line: Publication
-    /// Of the PROXY protocol; empty for none.
+    /// The PROXY protocol header; empty for none.
     let header: [UInt8]
     let load: PortLoad
 }
 
-/// From which address the workload sees a client, and where it is thought to listen; in the order in which they are
-/// tried.
+/// The source and destination addresses by which a client reaches the workload, in the order in which they are tried.
 enum PortProxyRoute: UInt8, CaseIterable {
-    /// From the client's own, on `veth`.
+    /// From the client's own address, on `veth`.
     case client
-    /// From one that stands for it, to the workload's own.
+    /// From a stand-in address to the workload's own.
     case standIn
-    /// The same to 127.0.0.1, for programs that listen there alone.
+    /// From a stand-in address to 127.0.0.1, for programs that listen there alone.
     case loopback
     /// To ::1, for programs that know IPv6 alone.
     case loopbackV6

@@ -58,7 +58,7 @@ final class PortProxyDatagrams {
         }
     }
 
-    /// What clients have sent.
+    /// Reads the clients' datagrams.
     func receive(_ listener: Int) {
         let bytes = portProxy.scratch.baseAddress!
         for _ in 0..<64 {
@@ -76,14 +76,14 @@ final class PortProxyDatagrams {
     }
 
     private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
-        // A port where nobody listens is told by the datagram after.
+        // A port without a listener is only reported when the next datagram is sent.
         for _ in 0..<3 where association.socket >= 0 {
             if send(association.socket, bytes, count, Int32(MSG_NOSIGNAL)) >= 0 { return }
             guard errno == ECONNREFUSED, tryNext(association) else { return }
         }
     }
 
-    /// What the program has answered.
+    /// Forwards the program's answers.
     func answer(_ socket: Int32) {
         guard let association = bySocket[socket] else { return }
         let bytes = portProxy.scratch.baseAddress!
@@ -129,7 +129,8 @@ final class PortProxyDatagrams {
         return association
     }
 
-    /// Nobody listens where the last datagram went. False: nor anywhere else, and the next begins again.
+    /// Tries the next route, since nobody listens where the last datagram went. False: none is left; the next datagram starts
+    /// over.
     private func tryNext(_ association: Association) -> Bool {
         guard association.sent == 0 else { return false }
         let next = association.route.next

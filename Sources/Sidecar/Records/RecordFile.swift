@@ -1,4 +1,4 @@
-// One instance's records file: its lines, their chain and signatures, and its older files.
+// An instance's records file: its lines, their chain and signatures, and its older files.
 
 import CLinuxShims
 import Glibc
@@ -9,12 +9,12 @@ import SystemIO
 import Transport
 import Workloads
 
-/// One instance's records file, with its chain of hashes and its older files.
+/// An instance's records file, with its chain of hashes and its older files.
 ///
 /// Each line ends in `chain`, the BLAKE2b-256 of the line up to that member, keyed with the line before's
 /// `chain` (32 zero bytes for the first): a line that is changed, or taken out, breaks every one after it.
 struct RecordFile {
-    /// What became of a write.
+    /// The result of a write.
     struct Outcome {
         /// Records, from the first on, that are in the file.
         var written = 0
@@ -86,7 +86,7 @@ struct RecordFile {
         }
         if isAll { for removal in removals { lines.add(removal) } }
         let isFull = size + lines.bytes.count >= fileBytes
-        // The oldest file is about to go: what follows it can be proved by this.
+        // The oldest file is about to be removed: its last hash lets the lines after it be verified.
         if isFull, let end = RecordFile.chain(ofOlder: "\(path).\(Limits.recordFilesMaximum - 1)") {
             lines.add(cutAfter: end)
         }
@@ -128,7 +128,7 @@ struct RecordFile {
         let file = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw SystemError("open(\(path))") }
         descriptor = file
-        // Nobody removes it meanwhile.
+        // The lock keeps others from removing the file.
         flock(file, LOCK_SH | LOCK_NB)
         size = max(0, Int(lseek(file, 0, SEEK_END)))
         if size == 0 {
@@ -136,7 +136,7 @@ struct RecordFile {
         } else {
             let end = RecordFile.end(of: file, size: size)
             chain = end.chain ?? chain
-            // What is torn stays, as a line of its own, and the chain goes on from the line before it.
+            // A torn line stays, as a line of its own, and the chain goes on from the line before it.
             if end.isTorn, Glibc.write(file, "\n", 1) == 1 { size += 1 }
         }
     }
@@ -185,6 +185,6 @@ struct RecordFile {
         return (chain?.count == 32 ? chain : nil, isTorn)
     }
 
-    /// More than two lines have.
+    /// Longer than two lines.
     private static let tailBytes = 65_536
 }

@@ -60,7 +60,7 @@ struct RecordLines {
         signer.wrote(at: now.monotonic)
     }
 
-    /// The own oldest file goes.
+    /// Records that this instance's oldest file is removed.
     ///
     /// - Parameter end: the hash in its last line.
     mutating func add(cutAfter end: [UInt8]) {
@@ -74,7 +74,7 @@ struct RecordLines {
         signer.wrote(at: now.monotonic)
     }
 
-    /// Signs what stands here, if its time has come.
+    /// Signs the lines so far, if a signature is due.
     mutating func sign(isLast: Bool, isFull: Bool) {
         if isLast { return sign(.end) }
         if isFull { return sign(.rotation) }

@@ -1,11 +1,11 @@
-// Removes what ended instances have left on record, beyond what is kept (`RecordSweep`).
+// Removes the records of ended instances that exceed the retention limits (`RecordSweep`).
 //
 //   STATE/records/NAMESPACE/NAME/INSTANCE.jsonl[.N]
 //                               /kept               how much, where the workload's config says it
 //                .rights/NAMESPACE.NAME             `WorkloadConfiguration.rights` of the last instance
 //                .swept                             when all workloads were last looked at
 //
-// Those that run have a directory in the runtime directory, and hold a lock on the file that they write.
+// Running instances have a directory in the runtime directory, and hold a lock on the file that they write.
 
 import Glibc
 import Identity
@@ -35,7 +35,7 @@ struct RecordSweeper {
 
     private var root: String { paths.state + "/records" }
 
-    /// Looks at the own workload's records; at everybody's, where nobody has done so for an hour.
+    /// Sweeps this workload's records, or those of all workloads if nobody has done so for an hour.
     ///
     /// - Parameter isUrgent: whether more was written than the own file holds.
     /// - Returns: what was removed.
@@ -84,7 +84,7 @@ struct RecordSweeper {
 
     // MARK: Bounds
 
-    /// For the sidecars of others.
+    /// Saves this workload's retention limit for other sidecars.
     private func noteBound() {
         let path = "\(root)/\(workload)/kept"
         guard bound != RecordBound() else {
@@ -105,7 +105,7 @@ struct RecordSweeper {
 
     // MARK: Files
 
-    /// Each instance's files, the one that is written first.
+    /// Each instance's files, the newest first.
     private func series(of location: String) -> [RecordSweep.Series: [String]] {
         var found: [String: (series: RecordSweep.Series, files: [String])] = [:]
         for name in RecordSweeper.list("\(root)/\(location)").sorted(by: RecordSweeper.isNewer) {

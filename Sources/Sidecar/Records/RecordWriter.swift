@@ -96,7 +96,7 @@ final class RecordWriter: @unchecked Sendable {
                 countsSoFar.dropped += 1
                 return pressureChange()
             }
-            // The thread takes all there is at once; it is woken for the first.
+            // The thread takes the whole backlog at once, so only the first record wakes it.
             if backlog.count == 1 { lock.notify() }
             startIfNeeded()
             return pressureChange()
@@ -127,14 +127,14 @@ final class RecordWriter: @unchecked Sendable {
         }
     }
 
-    /// What `pressed` hasn't been told yet.
+    /// A change of pressure that `pressed` hasn't been told yet.
     private func pressureChange() -> Bool? {
         guard backlog.isPressed != toldPressed else { return nil }
         toldPressed = backlog.isPressed
         return toldPressed
     }
 
-    /// What follows closely is written with it: a wake-up a record would cost more than the record.
+    /// Records within this time are written together: a wake-up for each would cost more than the record.
     private static let gathering = MonotonicTime.Duration.milliseconds(10)
     private static let retry = MonotonicTime.Duration.seconds(1)
 
@@ -213,7 +213,7 @@ final class RecordWriter: @unchecked Sendable {
         return isClosing
     }
 
-    /// Until there are records, or a signature is due.
+    /// Waits until there are records, or a signature is due.
     private func waitForWork() {
         while backlog.count == 0, backlog.gap == nil, !isClosing {
             if signer.markDue != nil || newCredential != nil && signer.certificates.isEmpty { return }

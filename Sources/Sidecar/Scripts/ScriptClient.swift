@@ -8,9 +8,9 @@ import Transport
 
 /// The process that runs scripts as the keyspace's engine, on the state's thread.
 ///
-/// A script is atomic, so the thread waits while it runs. The process counts its instructions and ends it when
-/// it has had too many. Should it not be done in time all the same, the process is ended; so it is when it
-/// says what it may not say. The next script starts another. What a script has written before stays.
+/// A script is atomic, so the thread waits while it runs. The process counts its instructions and ends it when it has had too
+/// many. The process is ended if the script times out all the same, or if it breaks the protocol. The next script starts another.
+/// What a script has written before stays.
 final class ScriptClient: ScriptEngine {
     /// Why the process is of no more use.
     private struct Failure: Error {
@@ -68,7 +68,7 @@ final class ScriptClient: ScriptEngine {
     }
 
     func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
-        // Those that were deleted stay in the process.
+        // Deleted libraries stay loaded in the process.
         if libraries.count >= 2 * Limits.stateLibrariesMaximum { end() }
         var body: [UInt8] = []
         for text in [library, code] { ScriptClient.append(text, to: &body) }
@@ -154,7 +154,7 @@ final class ScriptClient: ScriptEngine {
         return parser.arguments
     }
 
-    /// The process can't serve, and says why; or it says what it may not.
+    /// The process reports why it can't serve, or breaks the protocol.
     private func refusal(_ kind: Unicode.Scalar, _ body: [UInt8]) -> Failure {
         Failure(
             kind == "F"
@@ -162,7 +162,7 @@ final class ScriptClient: ScriptEngine {
                 : "the script was ended: its process sent a message \(kind.value)")
     }
 
-    /// Text without what would end a line, or trick a terminal.
+    /// Text without the control characters that would end a line, or trick a terminal.
     private static func line(_ bytes: ArraySlice<UInt8>) -> String {
         String(decoding: bytes.prefix(Limits.scriptTextMaximum).map { $0 < 32 ? 32 : $0 }, as: UTF8.self)
     }
@@ -176,7 +176,7 @@ final class ScriptClient: ScriptEngine {
         guard channel < 0 else { return }
         guard let ends = Socket.pair(isBlocking: true) else { throw Failure(SystemError("socketpair")) }
         defer { close(ends.1) }
-        // A call that waits is looked after again and again.
+        // Blocking calls return periodically, so that the deadline is checked.
         Socket.setTimeouts(milliseconds: 100, on: ends.0)
         do throws(SystemError) { try starter.startScripts(channel: ends.1) } catch {
             close(ends.0)
@@ -265,11 +265,11 @@ final class ScriptClient: ScriptEngine {
 }
 
 extension Limits {
-    /// What one script may execute: about a second of the processor.
+    /// Instructions that one script may execute: about a second of the processor.
     static let scriptInstructionsMaximum: UInt64 = 200_000_000
     /// How long a script may take, whatever it does.
     static let scriptTimeout = MonotonicTime.Duration.seconds(5)
-    /// What a script is given or gives at once: all its arguments, a command's reply, its own reply.
+    /// Bytes of one message to or from a script: all its arguments, a command's reply, its own reply.
     static let scriptMessageMaximum = 64 << 20
     /// Address space of the process, so that a script's memory is bounded.
     static let scriptMemoryMaximum: rlim_t = 1 << 30

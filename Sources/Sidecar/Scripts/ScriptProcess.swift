@@ -11,8 +11,8 @@ import Workloads
 enum ScriptProcess {
     private static let channel = ScriptLaunch.channelDescriptor
 
-    /// Serves until the state closes the channel. The libraries are loaded first; then the process is closed
-    /// in, and only then reads.
+    /// Serves until the state closes the channel. The libraries are loaded first; then the process is confined, and only then
+    /// reads.
     ///
     /// - Returns: the exit code.
     static func run() -> Int32 {
@@ -27,11 +27,11 @@ enum ScriptProcess {
         return mesh_lua_serve(channel, Limits.scriptInstructionsMaximum)
     }
 
-    /// An empty root, no rights, bounded memory, and few system calls. Returns what didn't hold.
+    /// An empty root, no rights, bounded memory, and few system calls. Returns the step that failed.
     private static func confine() -> String? {
         var listener: Int32 = -1
         var step: UnsafePointer<CChar>?
-        // One more than it has: Landlock's rules are a descriptor while they are put in force.
+        // The limit leaves a spare descriptor: Landlock's rules need one while they are put in force.
         let result = mesh_sandbox(UInt32(channel) + 2, nil, &listener, &step)
         // The change of user namespace may have cleared it.
         mesh_set_parent_death_signal(SIGKILL)
@@ -54,7 +54,7 @@ extension Confinement {
 }
 
 extension SystemCalls {
-    /// It has one thread, its channel and its memory.
+    /// The process needs only one thread, its channel and its memory.
     static let scripts: [SystemCall] = [
         SystemCall("read", SYS_read, because: "the channel to the state"),
         SystemCall("write", SYS_write, because: "the channel to the state, the log"),

@@ -3,7 +3,7 @@ import Transport
 
 /// Starts the process that runs scripts, which the state's process may not do itself.
 protocol ScriptStarter: AnyObject {
-    /// In place of one that runs.
+    /// Starts the process, replacing one that runs.
     ///
     /// - Parameter channel: the process's end of a stream socket; the caller closes it.
     func startScripts(channel: CInt) throws(SystemError)

@@ -43,7 +43,7 @@ final class FlowSocket: WorkloadFlow, SocketHandler {
 
     private var isLinkReady = false
     private var hasInput = false
-    /// The workload has ended its half, or all: behind its last bytes there is an end to be read.
+    /// The workload has half-closed or closed: an EOF follows its last bytes.
     private var hasEnd = false
     /// Bytes of the peer that the socket hasn't taken yet.
     private var output: [ByteBuffer] = []
@@ -69,25 +69,25 @@ final class FlowSocket: WorkloadFlow, SocketHandler {
         self.isOutbound = isOutbound
         self.owner = owner
         self.events = events
-        // A caller mostly speaks first, and so soon that its bytes are there with it.
+        // A caller mostly sends first, so soon that its bytes arrive with the connection.
         hasInput = isOutbound
     }
 
     deinit { if socket >= 0 { close(socket) } }
 
-    /// Hears of the socket from now on. To be called once, after the first chance to `join`.
+    /// Watches the socket from now on. To be called once, after the first chance to `join`.
     func begin() {
         guard socket >= 0 else { return }
         isWatched = true
         if !events.watch(socket, for: self) { fail() }
     }
 
-    /// Whether somebody else may pass its bytes on: none has been read, and the kernel alone is at its other end.
+    /// Whether the socket can be lent: no byte has been read, and the kernel alone is at its other end.
     var isUntouched: Bool {
         socket >= 0 && !isOver && link == nil && resetsWorkload == nil && preface.isEmpty && isLendable
     }
 
-    /// Gives the socket away. This flow is over, without a word to anybody.
+    /// Gives the socket away. This flow is over, and nothing is reported.
     func release() -> Int32 {
         if isWatched { events.unwatch(socket) }
         isOver = true
@@ -120,7 +120,7 @@ final class FlowSocket: WorkloadFlow, SocketHandler {
         }
         if events & ~SocketEvents.output != 0 { hasInput = true }
         if events & SocketEvents.ended != 0 { hasEnd = true }
-        // Who can't read now, or has read all, wouldn't find it.
+        // A flow that can't read now, or has read to the end, wouldn't find the error by reading.
         if events & SocketEvents.failed != 0, !isLinkReady || workloadEnded,
             Socket.failure(of: socket) != 0
         {
@@ -133,7 +133,7 @@ final class FlowSocket: WorkloadFlow, SocketHandler {
     private func pump() {
         var rounds = 0
         while hasInput, isLinkReady, !workloadEnded, socket >= 0 {
-            // One that always has more lets the others have their turns.
+            // A socket that always has more input yields to the others.
             guard rounds < FlowSocket.roundsAtOnce else {
                 return events.watchAgain(socket, room: watchesRoom)
             }
@@ -256,7 +256,7 @@ final class FlowSocket: WorkloadFlow, SocketHandler {
         guard socket >= 0 else { return }
         output = []
         if let resetsWorkload {
-            // The stack hears of it by another road; the socket's end must come there second.
+            // The stack hears of the reset by another channel; the socket's close must reach it afterwards.
             self.resetsWorkload = nil
             resetsWorkload()
             return closeAfterReset()
@@ -266,7 +266,7 @@ final class FlowSocket: WorkloadFlow, SocketHandler {
         socket = -1
     }
 
-    /// Thousands that are cut at once have more to say to the stack than its socket takes.
+    /// When thousands of flows are cut at once, their resets exceed what the stack's socket takes.
     private func closeAfterReset() {
         events.later(.milliseconds(10)) { [self] in
             if isResetWaiting?() == true { return closeAfterReset() }

@@ -1,6 +1,6 @@
-// A flow of the own workload whose connection the callee's sidecar has, too, and passes the bytes of.
+// An outbound flow whose connection is lent to the callee's sidecar, which copies its bytes.
 //
-// What stays here is the right to end it, at once and alone, and what the kernel has counted.
+// This sidecar can still end the flow, at once and alone, and read the kernel's byte counts.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +16,7 @@ final class LentFlow: WorkloadFlow, FlowMeter {
     /// -1 once it is closed.
     private(set) var socket: Int32
     private var account: FlowAccount?
-    /// What was counted in the end.
+    /// The final byte counts.
     private var counted: (sent: UInt64, received: UInt64)?
 
     /// - Parameter socket: the workload's connection, the flow's from now on.
@@ -39,13 +39,13 @@ final class LentFlow: WorkloadFlow, FlowMeter {
         socket = -1
     }
 
-    // MARK: What has moved
+    // MARK: Byte counts
 
     var bytesSent: UInt64 { (counted ?? count()).sent }
     var bytesReceived: UInt64 { (counted ?? count()).received }
     var answerTimeout: MonotonicTime.Duration? { account?.answerTimeout }
 
-    /// What the workload has sent, and received.
+    /// The bytes that the workload has sent and received.
     private func count() -> (sent: UInt64, received: UInt64) {
         var toWorkload = UInt64(0)
         var fromWorkload = UInt64(0)

@@ -58,7 +58,7 @@ final class SplicedFlow: WorkloadFlow {
             return
         }
         caller.descriptor = descriptor
-        // A caller mostly speaks first, and its bytes are there with it.
+        // A caller mostly sends first, and its bytes arrive with the connection.
         caller.hasInput = true
         pump(caller, callee)
         for end in [caller, callee] where isMoving {
@@ -79,7 +79,7 @@ final class SplicedFlow: WorkloadFlow {
         }
         if happened & ~SocketEvents.output != 0 { from.hasInput = true }
         if happened & SocketEvents.ended != 0 { from.hasEnd = true }
-        // Who can't read now, or has read all, wouldn't find it.
+        // A side that can't be read now, or was read to the end, wouldn't show the error by a read.
         if happened & SocketEvents.failed != 0, !to.unsent.isEmpty || from.hasEnded,
             Socket.failure(of: from.descriptor) != 0
         {
@@ -93,7 +93,7 @@ final class SplicedFlow: WorkloadFlow {
         let room = events.scratch
         var passed = 0
         while from.hasInput, !from.hasEnded, to.unsent.isEmpty, isMoving {
-            // One that always has more lets the others have their turns. Its first `watch` tells of the rest, too.
+            // A socket that always has more input yields to the others. Its first `watch` tells of the rest, too.
             guard passed < SocketEvents.turnBytes else {
                 if from.isWatched { events.watchAgain(from.descriptor, room: from.watchesRoom) }
                 return
@@ -134,7 +134,7 @@ final class SplicedFlow: WorkloadFlow {
 
     // MARK: The end
 
-    /// One side has said all, and the other has it.
+    /// Handles one side's EOF, once the other side has all its bytes.
     private func ended(_ from: SplicedSocket, _ to: SplicedSocket) {
         from.hasEnded = true
         let isWhole = to.hasEnded
@@ -179,7 +179,7 @@ final class SplicedFlow: WorkloadFlow {
         for end in [caller, callee] {
             forget(end)
             guard end.descriptor >= 0 else { continue }
-            // The caller's is reset once its own sidecar closes it, too; by the kernel, should that one be gone.
+            // The caller's socket is reset once its own sidecar closes it, too; by the kernel, should that one be gone.
             if reason == .finished { close(end.descriptor) } else { Socket.abort(end.descriptor) }
             end.descriptor = -1
         }
@@ -206,19 +206,19 @@ final class SplicedFlow: WorkloadFlow {
     }
 }
 
-/// One of its two ends.
+/// Either socket of a `SplicedFlow`.
 private final class SplicedSocket: SocketHandler {
     unowned var flow: SplicedFlow!
     /// -1 before it has come, and once it is closed.
     var descriptor: Int32 = -1
     var hasInput = false
-    /// Behind its last bytes there is an end to be read.
+    /// An EOF follows the socket's last bytes.
     var hasEnd = false
-    /// That end was read, and passed on.
+    /// That EOF was read, and passed on.
     var hasEnded = false
     var isWatched = false
     var watchesRoom = false
-    /// What it hasn't taken yet.
+    /// Bytes that the socket hasn't taken yet.
     var unsent = PortProxyBuffer()
 
     /// Whether its program has ended its half in order. `hasEnd` may also stand for a reset, or for an earlier socket's end.

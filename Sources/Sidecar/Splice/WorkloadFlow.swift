@@ -17,8 +17,8 @@ protocol StreamLink: AnyObject {
 
 extension PeerLink: StreamLink {}
 
-/// One flow of the workload, as the event loop holds it: a TCP connection or a UDP association, spliced
-/// onto a stream of a session. Everything happens on the event loop.
+/// A flow of the workload, as the event loop holds it: a TCP connection or a UDP association, spliced onto a stream of a session.
+/// Everything happens on the event loop.
 protocol WorkloadFlow: StreamEnd {
     var handle: FlowHandle { get }
 
@@ -39,7 +39,7 @@ protocol Association: WorkloadFlow {
     func expire()
 }
 
-/// Who keeps the flows.
+/// The owner of the flows.
 protocol FlowOwner: AnyObject {
     /// The workload, or the peer's, ended the flow. Called once a flow, and never after `cut`.
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason)

@@ -25,20 +25,20 @@ final class ChannelHub: TurnHandler {
     struct Counts {
         var published: UInt64 = 0
         var heard: UInt64 = 0
-        /// By subscribers, of what was published here.
+        /// Messages published here that subscribers missed.
         var missed: UInt64 = 0
-        /// By the own program, of what others published.
+        /// Messages of other publishers that this program missed.
         var unheard: UInt64 = 0
-        /// Not let through by the domain's policy, either way.
+        /// Messages that the domain's policy denied, in either direction.
         var denied: UInt64 = 0
     }
 
     private unowned let driver: Driver
     private(set) var subscribers: [FlowHandle: SubscriberStream] = [:]
     private(set) var publishers: [FlowHandle: PublisherStream] = [:]
-    /// Of streams that have ended.
+    /// The counts of streams that have ended.
     private var past = Counts()
-    /// What is on record, of each stream: the rules by which messages weren't let through.
+    /// For each stream, the rules whose denials of messages are recorded already.
     private var denials: [FlowHandle: Set<String>] = [:]
     /// Messages of this turn, for all subscribers.
     private var published: [Message] = []
@@ -101,7 +101,7 @@ final class ChannelHub: TurnHandler {
         end.stateInterest()
     }
 
-    /// For the program's subscribers. `done` is called on the event loop, once they have it.
+    /// Delivers messages to the program's subscribers. `done` is called on the event loop, once they have it.
     func deliver(_ messages: [Message], done: @escaping () -> Void) {
         guard let state = driver.state else { return done() }
         for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }
@@ -125,7 +125,7 @@ final class ChannelHub: TurnHandler {
     /// The core has ended the flow.
     func cut(_ id: FlowHandle) { _ = forget(id) }
 
-    /// The other end has, or its bytes are wrong.
+    /// The peer has ended the flow, or has sent invalid bytes.
     func ended(_ id: FlowHandle, _ reason: CloseReason) {
         if forget(id) { driver.feed(.flowEnded(id, reason)) }
     }
@@ -142,7 +142,7 @@ final class ChannelHub: TurnHandler {
         return true
     }
 
-    /// Whether the policy lets a message pass; the first one of a stream that it doesn't, or wouldn't, is on record.
+    /// Whether the policy lets a message pass. A stream's first denial, or would-be denial, is recorded.
     func isAllowed(_ channel: [UInt8], on id: FlowHandle, _ verdicts: inout ChannelVerdicts) -> Bool {
         guard driver.core.namesChannels else { return true }
         return verdicts.isAllowed(channel, in: driver.core.decisionEpoch) {
@@ -266,7 +266,7 @@ final class PublisherStream: StreamEnd {
         self.stream = stream
     }
 
-    /// It is short, and the link keeps what has no credit.
+    /// The message is short, and the link buffers bytes that have no credit.
     func stateInterest() { _ = link?.write(ByteBuffer(bytes: receiver.interest), on: stream) }
 
     func receive(_ bytes: ByteBuffer) {

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Bytes on their way to one client, in pieces: what is sent is given back, and what waits behind it isn't moved.
+/// Bytes on their way to one client, in pieces: sent pieces are freed, and the waiting bytes aren't moved.
 struct OutputQueue {
     /// The piece that is being sent, and how much of it is gone.
     private var first: [UInt8] = []
@@ -45,7 +45,7 @@ struct OutputQueue {
         first = []
         swap(&first, &others[next])
         next += 1
-        // Half of them are moved once they are as many as those that were sent.
+        // Compacts the array once half of its pieces have been sent.
         if next * 2 >= others.count {
             others.removeSubrange(..<next)
             next = 0

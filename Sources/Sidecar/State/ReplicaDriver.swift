@@ -26,15 +26,15 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     private var workers: (urgent: StateWorker, other: StateWorker)?
     /// Jobs that the disk's thread has, or whose outcomes are on their way.
     private var jobs = 0
-    /// One that this thread does itself, once all answers of the turn are written.
+    /// A disk job that this thread does itself, once all answers of the turn are written.
     private var ownJob: DiskJob?
-    /// How long the disk took for the last one.
+    /// How long the disk took for the last job.
     private var lastDuration = MonotonicTime.Duration.seconds(1)
     private var effects: [StateReplica.Effect] = []
     /// Other workloads subscribe.
     private var isWatched = false
     private var isReady = false
-    /// What the workload's config grants its state, in bytes.
+    /// The memory that the workload's config grants its state, in bytes.
     let memory: Int
 
     init(_ settings: StateSettings, _ replica: Replica, in around: StateDependencies) {
@@ -77,7 +77,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     func start() {
         replica.open(at: Now.current(), effects: &effects)
         carryOut()
-        // Those that came with the settings.
+        // Takes the requests that came with the settings.
         loop.post { self.takeRequests() }
     }
 
@@ -87,8 +87,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         carryOut()
     }
 
-    /// To wake the disk's thread and be woken takes as long as a quick disk's sync, which nobody here has anything else to
-    /// do than wait for.
+    /// Runs a quick commit on this thread: waking the disk's thread and being woken takes as long as a quick disk's sync, and
+    /// this thread would only wait for it.
     private func perform(_ job: DiskJob) {
         if jobs == 0, ownJob == nil, job.isCommit, lastDuration < replica.syncTimeout {
             ownJob = job
@@ -151,7 +151,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     // MARK: The sidecar
 
     func readSidecar() {
-        // A long command leaves much behind it, which is heard before any replica is given up.
+        // A long command leaves a backlog of messages, which is read before any replica is given up.
         for _ in 0..<64 {
             let input = reporter.channel.fill()
             guard input != .end else { return end() }
@@ -212,7 +212,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
             case .log(let level, let text): reporter.add(.log(level, "state: \(text)"))
             case .told(let text): reporter.add(.told(text))
             case .troubled(let trouble): reporter.add(.troubled(trouble))
-            // Behind the answers of this turn.
+            // Runs after the answers of this turn.
             case .closed: loop.post(end)
             }
         }
@@ -228,7 +228,7 @@ extension StateSettings {
             return ReplicaDriver(self, StrongReplica(strong(seed: random.next()), at: now), in: around)
         }
         var replica = StateReplica(eventual(seed: random.next()), at: now)
-        // Its past changes may hold orders in plain text that are sealed by now, and a newcomer would be sent them.
+        // This store's past changes may hold plain-text orders that are sealed by now, and a newcomer would be sent them.
         if workload == WorkloadName.domainStore.description { replica.store.absentLogBytesMaximum = 0 }
         return ReplicaDriver(self, replica, in: around)
     }

@@ -1,4 +1,4 @@
-// One end of the stream socket between the sidecar and the state's process.
+// Either end of the stream socket between the sidecar and the state's process.
 //
 // Theory of operation
 //
@@ -12,7 +12,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// One thread may send while another receives.
+/// A thread may send while another receives.
 final class StateChannel {
     struct Frame: Equatable {
         var kind: UInt8
@@ -149,7 +149,7 @@ final class StateChannel {
 }
 
 extension Limits {
-    /// One frame between sidecar and state. A channel's message is the largest.
+    /// Bytes of one frame between sidecar and state. A channel's message is the largest.
     static let stateChannelFrameMaximum = channelMessageBytesMaximum + (64 << 10)
     /// Connections on their way to the state's process, at either end.
     static let stateChannelDescriptorsMaximum = 4096

@@ -7,11 +7,11 @@ import Transport
 
 /// The thread that works a state's directory: jobs go in from the state's thread, outcomes come back in order.
 ///
-/// A sync that takes long holds up nothing but the jobs behind it. One that is over before two threads have woken each
-/// other is done by who wants it (`performHere`).
+/// A sync that takes long holds up nothing but the jobs behind it. A sync that is quicker than a round trip between two threads
+/// runs on the caller's thread (`performHere`).
 ///
-/// `@unchecked Sendable`: `queue` and what follows it are touched under `lock` only; the directory belongs to
-/// the thread while it has jobs, and else to who gives them.
+/// `@unchecked Sendable`: `queue` and what follows it are touched under `lock` only; the directory belongs to the thread while it
+/// has jobs, and else to the thread that submits them.
 final class StateDisk: @unchecked Sendable {
     private let lock = ThreadLock()
     private var queue: [DiskJob] = []
@@ -39,7 +39,7 @@ final class StateDisk: @unchecked Sendable {
         }
     }
 
-    /// Does a job on the caller's thread, who has to have heard the outcomes of all before it.
+    /// Does a job on the caller's thread. The caller must have received the outcomes of all earlier jobs.
     func performHere(_ job: DiskJob) -> (DiskOutcome, MonotonicTime.Duration) {
         guard let directory else { preconditionFailure("a job for a disk that is closed") }
         return StateDisk.perform(job, in: directory)
@@ -96,7 +96,7 @@ final class StateDisk: @unchecked Sendable {
 }
 
 extension DiskJob {
-    /// Records and their sync, and nothing that may take longer.
+    /// Whether the job only writes and syncs records, and does nothing that may take longer.
     var isCommit: Bool {
         let areQuick = operations.allSatisfy { operation in
             switch operation {
@@ -111,6 +111,6 @@ extension DiskJob {
 }
 
 extension Limits {
-    /// What the state's thread writes by itself, at most.
+    /// The most bytes that the state's thread writes by itself.
     static let stateQuickJobBytes = 256 << 10
 }

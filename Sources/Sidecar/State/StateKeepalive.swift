@@ -1,4 +1,4 @@
-// Speaks for the state's thread while that one runs a command that takes long (`GroupKeepalive`).
+// Sends keepalives for the state's thread while that runs a long command (`GroupKeepalive`).
 
 import Primitives
 import ReplicatedState
@@ -10,7 +10,7 @@ final class StateKeepalive: @unchecked Sendable {
     private var pulse: GroupKeepalive?
     /// Since when the state's thread has had no time to say anything itself.
     private var busySince: MonotonicTime?
-    /// It waits for its disk.
+    /// The state's thread waits for its disk.
     private var isAtDisk = false
 
     // MARK: On the state's thread
@@ -41,7 +41,7 @@ final class StateKeepalive: @unchecked Sendable {
 
     // MARK: On the process's first thread
 
-    /// What is to be said now, in the place of a thread that can't.
+    /// The messages to send now on behalf of the busy thread.
     func due(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {
         lock.withLock {
             guard let pulse, let busySince else { return [] }

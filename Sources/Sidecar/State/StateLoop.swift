@@ -23,7 +23,7 @@ import ReplicatedState
 import SystemIO
 import Transport
 
-/// Who serves the connections. All calls come on the loop's thread.
+/// The server of the loop's connections. All calls come on the loop's thread.
 protocol StateLoopOwner: AnyObject {
     /// The sidecar's channel has something to read.
     func readSidecar()
@@ -37,17 +37,17 @@ protocol StateLoopOwner: AnyObject {
     func closed(_ client: ClientID)
     /// Everything that was there has been handed over.
     func turnEnded()
-    /// What the turn left to be done here is done, now that all has been written. True: another turn follows from it.
+    /// Does the turn's deferred work, now that all has been written. True: another turn follows from it.
     func finishTurn() -> Bool
     /// The connections needn't be read before something else has come.
     var readsLater: Bool { get }
-    /// What isn't urgent is to be handled at once all the same.
+    /// Whether posted work that isn't urgent is to be handled at once all the same.
     var wantsOutcomes: Bool { get }
     /// When `turnEnded` wants to be called at the latest.
     func nextDeadline() -> MonotonicTime?
     /// The workload's `memory`, in bytes.
     var memory: Int { get }
-    /// The loop closes the client, which isn't its own spec.
+    /// The loop closes a client that didn't ask for that.
     func givenUp(_ client: ClientID, because reason: String)
 }
 
@@ -56,14 +56,14 @@ final class StateLoop: @unchecked Sendable {
     private let lock = ThreadLock()
     private var inbox: [() -> Void] = []
     private var isAsleep = false
-    /// Only what is urgent wakes the thread.
+    /// Only urgent work wakes the thread.
     private var isPatient = false
 
     private let epoll: Int32
     /// Reading end, writing end.
     private let pipe: (Int32, Int32)
     private var owner: (any StateLoopOwner)?
-    /// By their descriptors, of which the kernel gives the lowest that is free.
+    /// Indexed by descriptor, since the kernel always gives the lowest that is free.
     private var connections: [Connection?] = []
     private var clients: [ClientID: Connection] = [:]
     private var listeners: Set<Int32> = []
@@ -99,10 +99,10 @@ final class StateLoop: @unchecked Sendable {
     }
 
     static let readBytes = 64 << 10
-    /// Milliseconds that what isn't urgent waits at most, and what the connections say.
+    /// The longest delays in milliseconds: of work that isn't urgent, and of reading the connections.
     private static let timeoutMaximum: Int32 = 1
     private static let readingLaterMaximum: Int32 = 10
-    /// Wanted though the kernel reports them anyway: nothing wanted would take a connection out of the epoll.
+    /// Requested though the kernel reports them anyway: an empty mask would take a connection out of the epoll.
     private static let alwaysReported = UInt32(MESH_READY_ERR | MESH_READY_HUP)
 
     /// The address that clients have dialled.
@@ -279,7 +279,7 @@ final class StateLoop: @unchecked Sendable {
             if connection.isRead {
                 if readiness.events != UInt32(MESH_READY_OUT) { read(connection) }
             } else if readiness.events & StateLoop.alwaysReported != 0 {
-                // Gone, with answers that it doesn't take or before its first request could be read.
+                // The client is gone, with answers unread or before its first request could be read.
                 drop(connection)
             }
         } else if listeners.contains(descriptor) {
@@ -358,7 +358,7 @@ final class StateLoop: @unchecked Sendable {
         halted.append(connection)
     }
 
-    /// Asks again for those who aren't read: their requests may have been run in this turn, without an answer yet.
+    /// Checks the halted connections again: their requests may have been run in this turn, without an answer yet.
     private func readAgain() {
         for connection in halted where !connection.isDropped { want(connection) }
         halted.removeAll { connection in
@@ -368,7 +368,7 @@ final class StateLoop: @unchecked Sendable {
         }
     }
 
-    /// Closes those who don't take what waits for them, where that holds up themselves or everybody's memory.
+    /// Closes clients that don't read their replies, if that stalls them or ties up the memory that all share.
     private func giveUpOnStalled() {
         let now = MonotonicTime.current()
         guard now >= nextCheck else { return }
@@ -391,7 +391,7 @@ final class StateLoop: @unchecked Sendable {
         }
     }
 
-    /// - Parameter waited: what of `unsent` is the connection's, unless that is what its queue says.
+    /// - Parameter waited: the connection's share of `unsent`, if that differs from its queue's count.
     private func drop(_ connection: Connection, unsent waited: Int? = nil) {
         unsent -= waited ?? connection.output.count
         connection.output = OutputQueue()
@@ -408,9 +408,9 @@ extension Limits {
     /// more than this part of `memory`.
     static let stateOutputPause = 1 << 20
     static let stateOutputPart = 4
-    /// What is kept in one piece, unless a single reply is longer.
+    /// Bytes of one piece of output, unless a single reply is longer.
     static let stateOutputPiece = 1 << 20
-    /// How often those are looked for who don't read.
+    /// How often the loop looks for clients that don't read.
     static let stateStallLook = MonotonicTime.Duration.seconds(1)
     /// A client that reads no replies, while its requests aren't read either, is closed after this.
     static let stateStallTimeout = MonotonicTime.Duration.seconds(30)

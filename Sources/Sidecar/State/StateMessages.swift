@@ -22,19 +22,19 @@ struct StateSettings: Equatable, Sendable {
     var isStrong: Bool
     /// The strong state's group that this replica begins, if its directory is empty.
     var founds: UInt64?
-    /// It runs beside others.
+    /// The replica runs beside others, maybe only briefly.
     var isGuest: Bool
-    /// It votes in a strong state, and has none of it.
+    /// The replica votes in a strong state, but holds none of its data.
     var isWitness: Bool
 }
 
 /// From the sidecar to the state's process.
 enum StateRequest: Equatable {
-    /// First, and once.
+    /// Sent first, and once.
     case begin(StateSettings)
-    /// With a listening socket.
+    /// Comes with a listening socket.
     case listen
-    /// With a connection that the user-space stack has accepted.
+    /// Comes with a connection that the user-space stack has accepted.
     case adopt(from: String)
     case replicaUp(InstanceID)
     case replicaDown(InstanceID)
@@ -69,13 +69,13 @@ enum StateProcessReport: Equatable {
     case failed(String)
     case log(LogLevel, String)
     case role(String?)
-    /// With the channel of the process that runs scripts.
+    /// Comes with the channel of the process that runs scripts.
     case startScripts
     case endScripts
-    /// Each second in which the process computes, so that a sidecar that ends waits for it.
+    /// Sent each second in which the process computes, so that a sidecar that ends waits for it.
     case working
 
-    /// Of both enums. The launcher starts the installed executable, which may be of another release than the sidecar.
+    /// The version of both enums. The launcher starts the installed executable, which may be of another release than the sidecar.
     static let version: UInt64 = 1
 }
 
@@ -121,7 +121,7 @@ extension StateProcessReport {
         switch self {
         case .began(let version, let process, let failures):
             .init(1, [version, process, failures].map { field(String($0)) })
-        // One byte more than may pass: the sidecar counts it as too long.
+        // Truncated to one byte over the limit, so that the sidecar counts it as too long.
         case .send(let message, let replica):
             .init(2, [replica.bytes, cut(message, to: Limits.stateMessageBytesMaximum + 1)])
         case .published(let channel, let text):

@@ -114,7 +114,7 @@ struct StateDependencies {
     let loop: StateLoop
     let directory: StateDirectory
     let reporter: StateReporter
-    /// Speaks for a strong replica while the state's thread is busy.
+    /// Sends keepalives for a strong replica while the state's thread is busy.
     let pulse: StateKeepalive?
     let end: @Sendable () -> Void
 }

@@ -31,7 +31,7 @@ final class StateService: SocketHandler, TurnHandler {
         case lost(String)
     }
 
-    /// Of the process that runs now, once it has begun.
+    /// The id of the current process, once it has begun.
     private(set) var processID: pid_t?
     private(set) var restarts = 0
     private(set) var confinementFailures = 0
@@ -266,7 +266,7 @@ final class StateService: SocketHandler, TurnHandler {
 
     /// Waits until the state has written everything and has ended. False: the time has passed first.
     ///
-    /// Acknowledged writes may wait behind a large change, so the span begins again for as long as the state computes.
+    /// Acknowledged writes may wait behind a large change, so the timeout begins again for as long as the state computes.
     func close(atMost duration: MonotonicTime.Duration) -> Bool {
         guard let channel, settings != nil, processID != nil else { return true }
         channel.add(StateRequest.close.frame)

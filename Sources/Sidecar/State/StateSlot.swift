@@ -5,8 +5,8 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// One replica's place on this host: a directory under the workload's, locked for as long as this process
-/// lives. Each further replica of the workload takes the next.
+/// A replica's slot on this host: a directory under the workload's, locked for as long as this process lives. Each further
+/// replica of the workload takes the next.
 ///
 /// `@unchecked Sendable`: the directory goes from one thread to the next with the slot.
 struct StateSlot: @unchecked Sendable {
@@ -15,7 +15,7 @@ struct StateSlot: @unchecked Sendable {
     /// 16 random bytes, made with the directory: what the replica is called among the others.
     let name: [UInt8]
 
-    /// The first that no other process holds.
+    /// Takes the first slot that no other process holds.
     static func take(in parent: String) throws(SystemError) -> StateSlot {
         for number in 0..<UInt32(Limits.stateSlotsMaximum) {
             let directory: StateDirectory

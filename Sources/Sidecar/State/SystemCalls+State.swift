@@ -13,7 +13,7 @@ extension Confinement {
 }
 
 extension SystemCalls {
-    /// In the sidecar, where the other tables have the rest.
+    /// The state's calls in the sidecar, whose other tables have the rest.
     static let state: [SystemCall] = [
         SystemCall(
             "pipe2", SYS_pipe2, because: "waking the state's thread, under a launcher of release 0.1.0")

@@ -1,4 +1,4 @@
-// Ended flows to a collector, by OTLP over HTTP. Where the config names none, nothing of this is made.
+// Exports ended flows to a collector, by OTLP over HTTP. Where the config names none, nothing of this is made.
 
 import Identity
 import NIOCore
@@ -9,8 +9,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Posts spans from the event loop, one request at a time, beside the traffic: it never waits for the
-/// collector. What finds no room is dropped and counted (`SpanQueue`).
+/// Posts spans from the event loop, one request at a time, beside the traffic: it never waits for the collector. Spans that find
+/// no room are dropped and counted (`SpanQueue`).
 final class SpanExporter {
     let endpoint: TelemetryEndpoint
     private let source: SpanSource
@@ -19,7 +19,7 @@ final class SpanExporter {
     private(set) var queue = SpanQueue()
     private var timer: Scheduled<Void>?
     private var isFailing = false
-    /// What the log has been told already.
+    /// The partial success that has been logged already.
     private var lastPartly: PartialSuccess?
     /// To be called once nothing waits any more.
     private var drained: (() -> Void)?

@@ -17,7 +17,7 @@ final class PollMirror {
     private struct Entry {
         /// SLIRP_POLL_*, as libslirp asked in `round`.
         var wanted: Int32 = 0
-        /// What the kernel was asked.
+        /// The events registered with epoll.
         var asked: UInt32 = 0
         var round: UInt32 = 0
         var events: Int32 = 0
@@ -105,7 +105,7 @@ final class PollMirror {
     private static let hangUp = (asked: Int32(SLIRP_POLL_HUP), kernel: UInt32(MESH_READY_HUP))
 
     private static func kernelBits(_ events: Int32) -> UInt32 {
-        // Faults come unasked; their bit says that somebody waits for them.
+        // epoll always reports faults; their bit here says that somebody waits for them.
         var bits = fault.kernel
         if events & read.asked != 0 { bits |= read.kernel }
         if events & write.asked != 0 { bits |= write.kernel }
@@ -113,8 +113,8 @@ final class PollMirror {
         return bits
     }
 
-    /// Whoever isn't asked to read must not: libslirp ends its process when told to read a socket, be it by
-    /// a fault or a hang-up, while its buffer is full. A write finds the same fault.
+    /// A socket is reported readable only if libslirp asked for that: libslirp ends its process when told to read a socket, be it
+    /// by a fault or a hang-up, while its buffer is full. A write finds the same fault.
     private static func events(_ bits: UInt32, wanted: Int32) -> Int32 {
         guard wanted & read.asked != 0 else {
             let isReady = bits & (write.kernel | fault.kernel | hangUp.kernel) != 0

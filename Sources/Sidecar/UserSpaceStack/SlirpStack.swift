@@ -6,7 +6,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// What libslirp calls back for. Every call comes from within one of `SlirpStack`'s own.
+/// The receiver of libslirp's callbacks. Every call comes from within one of `SlirpStack`'s own.
 protocol SlirpDelegate: AnyObject {
     /// A frame for the workload.
     func slirpWrote(_ frame: UnsafeRawBufferPointer)
@@ -22,7 +22,7 @@ final class SlirpStack {
     let poll: PollMirror
     private let context: Unmanaged<Context>
 
-    /// What the C callbacks get. libslirp keeps pointers to it and to the table of callbacks.
+    /// The context of the C callbacks. libslirp keeps pointers to it and to the table of callbacks.
     fileprivate final class Context {
         let poll: PollMirror
         unowned let delegate: any SlirpDelegate
@@ -156,7 +156,7 @@ final class SlirpStack {
 }
 
 extension Limits {
-    /// A host outside that says nothing is asked after so long, and again, so many times: gone after 30 s.
+    /// TCP keepalive's idle time, interval and count: a silent outside host counts as gone after 30 s.
     static let keepaliveIdleSeconds: Int32 = 15
     static let keepaliveIntervalSeconds: Int32 = 5
     static let keepaliveProbesMaximum: Int32 = 3

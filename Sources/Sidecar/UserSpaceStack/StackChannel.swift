@@ -4,8 +4,8 @@ import Identity
 import Primitives
 import SystemIO
 
-/// One end of the socket between sidecar and user-space stack: non-blocking, one message a packet, with a
-/// bounded queue for what the socket doesn't take at once.
+/// Either end of the socket between sidecar and user-space stack: non-blocking, one message a packet, with a bounded queue for
+/// what the socket doesn't take at once.
 struct StackChannel {
     let descriptor: Int32
     private var queue = StackQueue()
@@ -20,7 +20,7 @@ struct StackChannel {
     enum Received {
         case message(ArraySlice<UInt8>, flow: Int32)
         case nothing
-        /// The other end is gone, or says what nobody understands.
+        /// The other end is gone, or has sent a malformed message.
         case end
     }
 
@@ -106,7 +106,7 @@ private struct StackQueue {
     mutating func removeFirst() {
         byteCount -= packets[start].bytes.count
         start += 1
-        // What is gone leaves the array now and then, so that taking one costs a constant on average.
+        // Sent packets leave the array now and then, so that taking one costs amortized constant time.
         guard start >= 64, start * 2 >= packets.count else { return }
         packets.removeFirst(start)
         start = 0

@@ -1,4 +1,4 @@
-// What the process says, and how little of it is believed.
+// Validates and handles the reports of the stack's process, which isn't trusted.
 
 import CLinuxShims
 import Glibc
@@ -26,7 +26,7 @@ extension StackClient {
         awaitReport()
     }
 
-    /// False where the stack says what it may not.
+    /// Returns false if the report breaks the protocol.
     private func take(_ report: StackReport, flow: Int32) -> Bool {
         if case .flow(let id, let tuple) = report {
             return take(flow, id.number, tuple)
@@ -108,7 +108,7 @@ extension StackClient {
     static let numberMask: UInt64 = 1 << generationShift - 1
     static let generationMask: UInt64 = 1 << 24 - 1
 
-    /// The process's number, and which process's it is.
+    /// Combines the process's question number with that process's generation.
     private func ownID(_ number: UInt64) -> StackQuestionID {
         StackQuestionID(number: generation << StackClient.generationShift | number)
     }

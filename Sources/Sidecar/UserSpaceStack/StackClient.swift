@@ -73,7 +73,7 @@ package final class StackClient {
     }
 
     private static let pauses = TimeAmount.milliseconds(100)...TimeAmount.seconds(10)
-    /// A process that has lived so long has done nothing wrong by ending.
+    /// A process that ends after so long doesn't count as ending early.
     private static let goodLife = MonotonicTime.Duration.seconds(60)
     static let messagesAtOnce = 64
     /// Room in the queue that datagrams leave to commands.
@@ -87,7 +87,7 @@ package final class StackClient {
 
     deinit { precondition(!hasStarted, "a StackClient was let go without stop()") }
 
-    /// Whether something that was said isn't on its way to the process yet.
+    /// Whether commands for the process are still queued.
     package var hasCommandsWaiting: Bool { running?.channel.isBlocked ?? false }
 
     /// Whether the process is there.
@@ -99,7 +99,7 @@ package final class StackClient {
         begin()
     }
 
-    /// At once where programs may wait for what nobody carries any more.
+    /// Starts the process at once if programs may be waiting on orphaned connections.
     private func begin() {
         if delegate?.orphans(of: self).isEmpty == false { startProcess() } else { awaitFrame() }
     }
@@ -115,14 +115,14 @@ package final class StackClient {
         startProcess()
     }
 
-    /// The process has something to say.
+    /// Waits for the process's next report.
     func awaitReport() {
         guard let running else { return }
         events.watchOnce(running.channel.descriptor, for: Readable { [weak self] in self?.takeReports() })
     }
 
-    /// Hears that a descriptor is readable which isn't read for it: a TAP whose first frame is the process's, a socket
-    /// whose messages carry descriptors.
+    /// Reports that a descriptor is readable, without reading it: a TAP whose first frame is the process's, a socket whose
+    /// messages carry descriptors.
     private final class Readable: SocketHandler {
         private let body: () -> Void
         init(_ body: @escaping () -> Void) { self.body = body }
@@ -137,8 +137,8 @@ package final class StackClient {
         hasStarted = false
     }
 
-    /// Calls `body` once everything is known that the workload has done, which has ended: its last connections may still
-    /// lie in the TAP, as frames. To be called once.
+    /// Calls `body` once all traffic of the ended workload has been seen: its last connections may still lie in the TAP, as
+    /// frames. To be called once.
     package func settle(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
         settled = body
         events.later(duration) { [weak self] in self?.isSettled() }
@@ -217,7 +217,7 @@ package final class StackClient {
         let wanted = [FlowProtocol.tcp, .udp].map { Allowance(endpoint: endpoint, flowProtocol: $0) }
         switch AddressReach(endpoint.address) {
         case .never: return false
-        // One that was given may be ended.
+        // An existing allowance may still be given an end.
         case .inward where until != nil && allowances[wanted[0]] == nil: return false
         case .inward, .outward: break
         }
@@ -240,7 +240,7 @@ package final class StackClient {
         }
     }
 
-    /// The same for more than one address or port.
+    /// Allows a range of addresses or ports in the same way.
     @discardableResult
     package func allow(_ range: EgressRange, until: MonotonicTime?) -> Bool {
         if ranges.count >= Limits.stackRangesMaximum {

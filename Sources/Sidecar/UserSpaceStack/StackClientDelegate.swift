@@ -6,7 +6,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// What the workload does through its TAP. All calls come on the client's event loop.
+/// The receiver of the workload's traffic through its TAP. All calls come on the client's event loop.
 package protocol StackClientDelegate: AnyObject {
     /// The workload opens a TCP connection to a virtual address, which is held until `answer`: within
     /// `Limits.stackAnswerTime`, or, after `wait`, within `Limits.stackWaitTime`.
@@ -26,7 +26,7 @@ package protocol StackClientDelegate: AnyObject {
     /// The process is gone, and the egress flows and unanswered questions with it. Flows that were handed
     /// over end by themselves. It starts again with the next frame.
     func stack(_ stack: StackClient, ended reason: String)
-    /// Connections of the workload, its end first, that a process carried which is gone.
+    /// The workload's connections that a lost stack process carried, each with the workload's end first.
     func orphans(of stack: StackClient) -> [FourTuple]
 }
 
@@ -35,7 +35,7 @@ extension StackClientDelegate {
 }
 
 extension EgressReport {
-    /// What the core hears of it.
+    /// This report as an input of the core.
     package var input: SidecarCore.Input {
         let source = Endpoint(tuple.source)
         let destination = Endpoint(tuple.destination)
@@ -71,7 +71,7 @@ extension FourTuple {
     }
 }
 
-/// What starts the user-space stack's process, and ends it: the launcher, since a sidecar may execute nothing.
+/// Starts and ends the user-space stack's process. The launcher does that, since a sidecar may execute nothing.
 package protocol StackStarter: AnyObject {
     /// - Parameter channel: the process's end, which stays the caller's.
     func startStack(channel: CInt) throws(SystemError)

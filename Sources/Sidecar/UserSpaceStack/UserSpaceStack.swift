@@ -32,10 +32,10 @@ package final class UserSpaceStack {
     private let listener: Int32
     private let epoll: Int32
     private var slirp: SlirpStack?
-    /// What each of libslirp's sockets is of.
+    /// The flow of each of libslirp's sockets.
     private var flows: [Int32: StackFlow] = [:]
     private var sockets: [StackFlow: Int32] = [:]
-    /// Finished connections of which libslirp had bytes to write when it was looked last.
+    /// Finished connections for which libslirp still had bytes to write at the last check.
     private var unwritten: [StackFlow] = []
     /// The flow whose frame libslirp is being given, and whether it has opened a socket meanwhile.
     private var current: (flow: StackFlow?, hasOpened: Bool) = (nil, false)
@@ -55,7 +55,7 @@ package final class UserSpaceStack {
     private var failureAt = MonotonicTime(nanoseconds: 0)
 
     private static let framesAtOnce = 64
-    /// All that may wait: an end of a socket must not overtake the reset that was said before it.
+    /// Covers all commands that may be queued: a socket's close must not overtake the reset that was sent before it.
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
     /// - Parameter listener: where libslirp's connections to virtual addresses arrive; -1 on `veth`.
@@ -96,7 +96,7 @@ package final class UserSpaceStack {
             mesh_return_memory()
         }
         var readsFrames = false
-        // Where there is more to tell than room for it, the sidecar's may be left out.
+        // If the list of events is full, the sidecar's socket may have been left out.
         var readsCommands = count == ready.count
         for index in 0..<Int(max(0, count)) {
             let event = ready[index]
@@ -135,7 +135,7 @@ package final class UserSpaceStack {
 
     /// A connection of which nothing is left to read but its fault: its program hears of a reset.
     private func resetBroken(_ descriptor: Int32, _ slirp: SlirpStack) {
-        // Looking takes the fault away, and of one that isn't open yet libslirp has to see it.
+        // Reading clears the fault, and libslirp has to see it if the connection isn't open yet.
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp, gate.isOpen(flow) else { return }
         var byte: UInt8 = 0
         let count = recv(descriptor, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT))
@@ -391,7 +391,7 @@ extension UserSpaceStack: SlirpDelegate {
     }
 
     func slirpComplained(_ message: String) {
-        // The workload decides how often; a line a second says it.
+        // The workload decides how often this happens, so at most one line a second is logged.
         let now = MonotonicTime.current()
         guard now - failureAt >= .seconds(1) else { return }
         failureAt = now

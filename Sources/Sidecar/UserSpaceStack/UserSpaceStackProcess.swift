@@ -53,8 +53,8 @@ package enum UserSpaceStackProcess {
         return 0
     }
 
-    /// Closes the process in, but for its system calls. Returns the listener, -1 where there is none, and
-    /// how many sockets libslirp may hold.
+    /// Confines the process, except for its system calls. Returns the listener, -1 where there is none, and how many sockets
+    /// libslirp may hold.
     package static func confine(forwards: Bool) -> (listener: Int32, flowsMaximum: Int)? {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
