@@ -7,7 +7,7 @@ import Workloads
 
 struct LaunchPlan {
     @Boxed var configuration: WorkloadConfiguration
-    /// What the program gets, byte for byte; the configuration has what others are told of it.
+    /// The command that the program gets, byte for byte; the configuration has the form that is reported to others.
     var command: [SystemText]
     /// The config file's real path.
     var configurationFile: String?
@@ -17,7 +17,7 @@ struct LaunchPlan {
     var ownAddress: OwnAddress
     var masks: MaskPlan
     var instance: InstanceID
-    /// What the command's first word leads to.
+    /// The file that the command's first word resolves to.
     var executable: ExecutableImage
     /// The program's digests. Root takes them early for another user; else they are taken while the sidecar loads.
     var digest: GrantedExecutable?
@@ -25,11 +25,11 @@ struct LaunchPlan {
     /// The workload's environment.
     var environment: [SystemText]
     var workingDirectory: SystemText?
-    /// Where its program is one of an image.
+    /// Set if the program runs in an image.
     @Boxed var image: ImagePlan?
-    /// Of several programs those with images of their own, but for the one whose image is the workload's.
+    /// The programs with images of their own, except the one whose image is the workload's.
     var parts: [ImagePart] = []
-    /// What it gets in place of SIGTERM.
+    /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
     /// Descriptors of the caller's that the program keeps.
     var handed: [Int32]
@@ -37,20 +37,20 @@ struct LaunchPlan {
     var published: [Int32] = []
     /// The program's standard output and error, where its log takes them; else none.
     var output: [Int32] = []
-    /// Where its processes are limited; nil for no limits.
+    /// The control groups that limit the workload's processes; nil for no limits.
     var limited: LimitedGroup?
-    /// As the host counts.
+    /// The launcher's pid in the host's pid namespace.
     let launcher = getpid()
     var joins: Bool
     var logsToStandardError: Bool
     var notify: NotifyPlan?
-    /// What the command line says beside the config file.
+    /// The command line's overrides of the config file.
     var flags = LaunchFlags()
 
     var instanceDirectory: String { paths.instanceDirectory(instance) }
     var sharedMemory: [SharedMemory] { SharedMemory.all(configuration, in: instanceDirectory) }
 
-    /// What a sidecar is told first.
+    /// The first message to a sidecar.
     ///
     /// - Parameters:
     ///   - current: the configuration in force, where it isn't the one of the launch any more.
@@ -68,7 +68,7 @@ struct LaunchPlan {
     }
 }
 
-/// Where the service manager hears from the workload, and where the workload believes it does.
+/// The service manager's notification socket, and the relay that the workload sees in its place.
 struct NotifyPlan {
     /// $NOTIFY_SOCKET as the launcher found it.
     var manager: String

@@ -11,12 +11,12 @@ struct LaunchPreparation {
     let programs: Programs
     /// Descriptors of the caller's that the program keeps.
     let handed: [Int32]
-    /// Of whoever starts the launcher, whose node and trust domain these are.
+    /// The account that starts the launcher, whose node and trust domain are used.
     let account = Account.current()
-    /// Nothing, but for a launch.
+    /// Stays empty unless the action is a launch.
     let beginning = EarlyLaunch()
 
-    /// What runs, and for whom.
+    /// The configuration to run, from the config file and the flags.
     func configuration() throws(LaunchFailure) -> WorkloadConfiguration {
         var file: WorkloadConfiguration?
         if let path = arguments.configurationFile {
@@ -57,7 +57,7 @@ struct LaunchPreparation {
         try LaunchPreparation.refuseInheritedListeners()
         try LaunchPreparation.refuseRelativeDirectories()
         if arguments.action == .launch { try LaunchPreparation.refuseNesting() }
-        // Before the directory is another: both may be named from here.
+        // Before the working directory changes: the config file and the command may be relative to it.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.random(16))!
         if arguments.action == .launch { PersistentRuntime.choose(for: account) }
@@ -97,13 +97,13 @@ struct LaunchPreparation {
         return plan
     }
 
-    /// For whom the workload runs, and what is known by then.
+    /// The account that the workload runs for, and the facts known once that is decided.
     private struct Owner {
         let account: Account
         let paths: MeshPaths
         let identity: IdentityPlan
         let address: OwnAddress
-        /// What root says of the program that another user is to run.
+        /// The digests that root takes of a program that another user is to run.
         var digest: GrantedExecutable?
     }
 
@@ -121,7 +121,7 @@ struct LaunchPreparation {
                 address: try meetNode(configuration, system))
         }
         let address = try meetNode(configuration, system)
-        // As root, whose word it is: the user may not be able to read the file.
+        // Hashed as root, which vouches for the digest: the user may not be able to read the file.
         let digest = isLaunch ? executable.granted(cache: system.cache) : nil
         let (account, paths) = try SystemLaunch.become(
             name, workload: configuration.workload, executable: digest, system: system, isDry: !isLaunch)
@@ -157,7 +157,7 @@ struct LaunchPreparation {
 
     // MARK: The program
 
-    /// That of the workload, and those of programs that have images of their own.
+    /// Prepares the workload's image, and those of programs that have their own.
     private func imagePrograms(
         _ configuration: WorkloadConfiguration, _ instance: InstanceID, _ paths: MeshPaths
     ) throws(LaunchFailure) -> [ImagePreparation.Prepared] {
@@ -184,7 +184,7 @@ struct LaunchPreparation {
         configuration.programs.filter { $0.hasImage && $0 != configuration.leader }
     }
 
-    /// One of the host's, in the directory in which it is to begin.
+    /// Finds a program of the host, from the directory in which it is to begin.
     private func hostProgram(
         _ configuration: WorkloadConfiguration
     ) throws(LaunchFailure) -> ([SystemText], ExecutableImage) {
@@ -203,14 +203,14 @@ struct LaunchPreparation {
         // Of several programs the first one stands for the workload.
         let words = configuration.programs.first?.command ?? configuration.command
         let command = arguments.command.isEmpty ? words.map { SystemText($0) } : givenCommand
-        // Those with a directory of their own are looked for there, once they start.
+        // Programs with a directory of their own are looked for there, once they start.
         for program in configuration.programs where program.directory == nil {
             _ = try LaunchPreparation.findCommand(SystemText(program.command[0]), path)
         }
         return (command, ExecutableImage.open(try LaunchPreparation.findCommand(command[0], path)))
     }
 
-    /// They would be other directories for each who reads them.
+    /// Relative paths would name different directories for each process that reads them.
     private static func refuseRelativeDirectories() throws(LaunchFailure) {
         for name in ["MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR"] {
             guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
@@ -220,13 +220,13 @@ struct LaunchPreparation {
     }
 
     private static func makeDirectories(_ paths: MeshPaths, _ account: Account) throws(LaunchFailure) {
-        // The state's first: the runtime directory may lie in it, and what is made on the way is open to read.
+        // The state directory first: the runtime directory may lie in it, and parents made on the way are readable by all.
         for (directory, variable) in [
             (paths.state, "MESH_STATE_DIR"), (paths.runtime, "MESH_RUNTIME_DIR"),
             (paths.instancesDirectory, "MESH_RUNTIME_DIR"),
         ] { try Directories.make(directory, owner: account.userID, setting: variable) }
-        // Only what is there is hidden from the program, which would make them itself. Where they can't be made, on a
-        // file system that is only read, it can't either.
+        // Only existing directories are masked, so the program could make missing ones itself. If they can't be made here, on a
+        // read-only file system, the program can't make them either.
         for directory in [paths.config, paths.cache] {
             try? Directories.make(
                 directory, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
@@ -261,7 +261,7 @@ struct LaunchPreparation {
             fix: "take the socket unit away, and let the program listen itself (--serve)")
     }
 
-    /// Neither its kernel interfaces nor mesh's own directories are there for a workload.
+    /// A launch can't run inside a workload, which lacks both its kernel interfaces and mesh's own directories.
     private static func refuseNesting() throws(LaunchFailure) {
         guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isNamed(in: resolver) else {
             return
@@ -301,7 +301,7 @@ struct LaunchPreparation {
 }
 
 extension LaunchPlan {
-    /// What the program finds around it: its environment, its directory, the files that say names.
+    /// Adds the program's environment, its working directory, and its files for name resolution.
     fileprivate mutating func addInheritedEnvironment(of image: ImagePlan?, _ programs: Programs)
         throws(LaunchFailure)
     {
@@ -335,7 +335,7 @@ extension LaunchPlan {
         environment = image.environment(hasState: configuration.hasState)
     }
 
-    /// One of several programs, with an image of its own.
+    /// Adds a program that has an image of its own.
     fileprivate mutating func add(
         _ program: WorkloadProgram, _ prepared: ImagePreparation.Prepared
     ) throws(LaunchFailure) {

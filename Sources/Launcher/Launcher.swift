@@ -98,7 +98,7 @@ package enum Launcher {
     }
 }
 
-/// What runs once the builder is forked: its process, and the launcher's ends of every line.
+/// The launch once the builder is forked: its process, and the launcher's end of every channel.
 struct Launched {
     let signals: Int32
     let builder: pid_t
@@ -143,7 +143,7 @@ struct Launched {
                 + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []))
         self.builder = try Spawn.fork("the builder") { builder.run() }
-        // Those that were handed on, too: whoever waits for their end waits for the program alone.
+        // The handed-on descriptors too, so that a process that waits for their close waits for the program alone.
         for descriptor in [buildersEnd, initsEnd, start[0]] + plan.handed + plan.output
             + (plan.limited?.entries ?? [])
         {

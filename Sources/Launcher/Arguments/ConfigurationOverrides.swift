@@ -27,7 +27,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         case .namespace: namespace = try ConfigurationGrammar.namespace(text)
         default:
             var flags = LaunchFlags()
-            // Its own trust domain isn't known yet, and only names of workloads may spell it out.
+            // The workload's own trust domain isn't known yet, and only names of workloads may spell it out.
             if !key.namesWorkloads {
                 try flags.read(text, of: key, ConfigurationNames(namespace: "default", trustDomain: nil))
             }
@@ -57,7 +57,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         let programs = command.isEmpty ? file?.programs ?? [] : []
         let command = command.isEmpty ? file?.command ?? [] : command
-        // An image has a command of its own, and is what its nameless workload is called after.
+        // An image has a command of its own, and gives its name to a nameless workload.
         let leader = file?.leader
         let image = texts.last { $0.key == "image" }?.text ?? leader?.image.name ?? file?.image.name ?? ""
         let program =
@@ -71,7 +71,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             configuration.command = command
             configuration.programs = programs
             if programs.isEmpty { configuration.ends = "all" }
-            // Other words than those of the programs run in the first one's files.
+            // A command that replaces the programs runs in the first program's image.
             if programs.isEmpty, let file, let leader {
                 configuration.image = file.alone(leader).image
                 configuration.user = leader.user
@@ -133,7 +133,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         return (text.isEmpty ? "workload" : text) + "-" + suffix
     }
 
-    /// What a reload puts over the file again; names mean those of the workload's own namespace.
+    /// The flags that a reload applies over the file again; names mean those of the workload's own namespace.
     ///
     /// - Parameters:
     ///   - command: the words after `--`.

@@ -3,7 +3,7 @@
 
 import Workloads
 
-/// What the command line says, before it meets the config file.
+/// The parsed command line, before it is merged with the config file.
 package struct LaunchArguments: Equatable, Sendable {
     package enum Action: Equatable, Sendable {
         case launch
@@ -17,7 +17,7 @@ package struct LaunchArguments: Equatable, Sendable {
     package var configurationFile: String?
     package var overrides = ConfigurationOverrides()
     package var joins = false
-    /// What the program changes in an image's files is there at its next start.
+    /// The program's changes to an image's files persist to its next start.
     package var keepsChanges = false
     package var logsToStandardError = false
     /// `mesh forward` hands the published sockets over by standard input.
@@ -96,7 +96,7 @@ package struct LaunchArguments: Equatable, Sendable {
             ?? "see mesh-launch --help; a command's own options stand after --"
     }
 
-    /// What stands behind an equals sign, or else in the next word.
+    /// An option's value: the text after an equals sign, or else the next word.
     private func value(
         of name: String, _ parts: [Substring], _ rest: inout ArraySlice<String>
     ) throws(LaunchFailure) -> String {

@@ -12,7 +12,7 @@ import SystemIO
 import Workloads
 
 enum ConfigurationCache {
-    /// What the file says. The compiler's complaints, with file and line, go to standard error.
+    /// Loads the config file. The compiler's errors, with file and line, go to standard error.
     static func load(
         _ path: String, paths: MeshPaths, account: Account, programs: Programs
     ) throws(LaunchFailure) -> WorkloadConfiguration {
@@ -23,7 +23,7 @@ enum ConfigurationCache {
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledFile(content, in: bundle)
-        // What came along with an order from another host lies beside the file, and counts for that one alone.
+        // A compiled config that came with another host's order lies beside the file, and is valid for that file alone.
         for file in [kept, MeshPaths.compiledFile(kept, beside: path)] {
             if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)

@@ -1,4 +1,4 @@
-// The directories of mesh: found, made and judged.
+// Finds, makes and checks mesh's directories.
 
 import Glibc
 import SystemIO

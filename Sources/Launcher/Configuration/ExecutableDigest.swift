@@ -5,7 +5,7 @@ import Identity
 import SystemIO
 
 enum ExecutableDigest {
-    /// Larger files go without: their first launch would wait for the hash.
+    /// Larger files get no digest: their first launch would wait for the hash.
     static let bytesMaximum = 64 << 20
 
     /// A file that changed so lately may change again without another stamp: the kernel's clock for them ticks

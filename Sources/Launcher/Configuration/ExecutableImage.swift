@@ -24,7 +24,7 @@ import Identity
 import SystemIO
 
 struct ExecutableImage {
-    /// What the command's first word leads to.
+    /// The path that the command's first word resolves to.
     let path: SystemText
     /// Nil where the file can't be read: it is executed by its path, and has no digest.
     let file: OpenFile?
@@ -50,7 +50,7 @@ struct ExecutableImage {
         if let named = ScriptInterpreter.named(in: head) {
             interpreter = named.path
         } else if !head.starts(with: [0x7F] + Array("ELF".utf8)), !head.contains(0) {
-            // Text without a first line that says more: execvp(3) has the shell run it.
+            // A text file without a `#!` line: execvp(3) has the shell run it.
             interpreter = "/bin/sh"
         }
         return ExecutableImage(
@@ -58,7 +58,7 @@ struct ExecutableImage {
             interpreter: interpreter.map { Interpreter(path: $0, file: find($0)) })
     }
 
-    /// Its digest, and its interpreter's; nil where it can't be read, or is too large.
+    /// The executable's digest, and its interpreter's; nil where it can't be read, or is too large.
     func granted(cache: String) -> GrantedExecutable? {
         guard let file, let digest = ExecutableDigest.of(file, cache: cache) else { return nil }
         let script = interpreter.flatMap {
@@ -102,7 +102,7 @@ struct ExecutableImage {
         // honours no set-user-ID bit.
         let image = isAtPath ? here.descriptor : file.descriptor
         _ = mesh_execute_descriptor(image, arguments.pointers, environment.pointers)
-        // Of a format whose interpreter wants a path: binfmt_misc(5).
+        // The format's interpreter may need a path: binfmt_misc(5).
         guard errno == ENOEXEC || errno == ENOENT else { return }
         if isAtPath { executePath(arguments, environment) } else { errno = ESTALE }
     }
@@ -112,7 +112,7 @@ struct ExecutableImage {
     }
 }
 
-/// What changes when a file is another, or is written to.
+/// The metadata that changes when a file is replaced or written to.
 struct FileStamp: Hashable {
     let device: UInt
     let inode: UInt
@@ -136,14 +136,14 @@ struct FileStamp: Hashable {
     }
 }
 
-/// An open file, and how it was then.
+/// An open file, with its stamp from when it was opened.
 struct OpenFile {
     let path: SystemText
     let descriptor: Int32
     let stamp: FileStamp
     /// The first bytes, which name a script's interpreter.
     let head: [UInt8]
-    /// The program finds it at its path in another tree, where a device and a number of its own stand for it.
+    /// The program finds the file at its path in another mount tree, with other device and inode numbers.
     let isMovedLater: Bool
 
     /// Nil where it can't be read, or is no regular file.
@@ -206,7 +206,7 @@ struct OpenFile {
 }
 
 enum KernelRelease {
-    /// Since 6.14 such a process has the file's name.
+    /// Since Linux 6.14 a process that executes a descriptor has the file's name.
     static let namesExecutedDescriptors: Bool = {
         var name = utsname()
         guard uname(&name) == 0 else { return false }

@@ -16,7 +16,7 @@ struct Programs: Equatable, Sendable {
         return Programs(directory: String(path[..<end]))
     }
 
-    /// One of mesh's own programs: beside the launcher, else on the PATH.
+    /// Finds one of mesh's own programs: beside the launcher, else on the PATH.
     func own(_ name: String) throws(LaunchFailure) -> String {
         let near = directory + "/" + name
         if access(near, X_OK) == 0 { return near }
@@ -32,7 +32,7 @@ struct Programs: Equatable, Sendable {
         case notFound
     }
 
-    /// What execvp(3) would run.
+    /// Finds the file that execvp(3) would run.
     static func search(_ name: SystemText) -> Search {
         search(name, path: getenv("PATH").map { SystemText($0).bytes })
     }

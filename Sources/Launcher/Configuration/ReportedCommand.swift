@@ -1,19 +1,19 @@
-// The command as others are told of it: sidecar, issuer, and people who look. The program itself gets the words
-// as they were given, of which the kernel allows more than a configuration may hold.
+// The command as it is reported to the sidecar, the issuer and users. The program itself gets the words as they were given, of
+// which the kernel allows more than a configuration may hold.
 
 import Identity
 import Primitives
 
 extension Limits {
-    /// A longer command is told by its beginning and its hash.
+    /// A longer command is reported by its beginning and its hash.
     package static let toldCommandBytesMaximum = 32_768
-    /// How much of one that can't be told as it is.
+    /// Bytes kept of a command that can't be reported as it is.
     package static let toldCommandBeginningBytes = 1_024
 }
 
 enum ReportedCommand {
-    /// The words themselves, where they are text and no more than a configuration has room for. Others have one more
-    /// word, with the hash of all of them: two commands are told alike only where they are the same.
+    /// The words themselves, if they are text and fit into a configuration. Other commands get one more word, with the hash of
+    /// all words: two commands are reported alike only if they are the same.
     static func of(_ words: [SystemText]) -> [String] {
         let size = words.reduce(0) { $0 + $1.bytes.count + 1 }
         let texts = words.compactMap(\.text)

@@ -73,7 +73,7 @@ enum SystemLaunch {
     }
 }
 
-/// One question to the issuer, by a process without an event loop.
+/// A single request to the issuer, by a process without an event loop.
 enum IssuerConnection {
     /// For how long an issuer that is only just starting is asked again, in milliseconds.
     private static let timeoutMilliseconds = 5_000

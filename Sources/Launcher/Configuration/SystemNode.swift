@@ -8,12 +8,12 @@ import SystemIO
 import Workloads
 
 enum SystemNode {
-    /// Whether these directories lead to it.
+    /// Whether these directories lead to the system's node.
     static func serves(_ paths: MeshPaths) -> Bool {
         SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory)
     }
 
-    /// Has the launches of an ordinary user meet there, or at the user's own node again where there is none.
+    /// Points an ordinary user's launches at the system's node, or back at the user's own node if there is none.
     ///
     /// - Returns: the directories as they are from now on.
     static func meet(_ own: MeshPaths, _ account: Account) throws(LaunchFailure) -> MeshPaths {
@@ -39,7 +39,7 @@ enum SystemNode {
         return Directories.paths(for: account)
     }
 
-    /// Root's word: only root could have made the directory for another user.
+    /// Proof of root's consent: only root could have made the directory for another user.
     private static var isOpen: Bool {
         var above = stat()
         var directory = stat()

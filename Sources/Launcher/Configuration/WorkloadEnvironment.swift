@@ -1,4 +1,4 @@
-// The workload's environment: its caller's, byte for byte, but for what is otherwise in there.
+// The workload's environment: its caller's, byte for byte, except for variables that must differ inside.
 
 import Workloads
 
@@ -7,13 +7,13 @@ package struct WorkloadEnvironment: Equatable, Sendable {
 
     package init(_ variables: [SystemText]) { self.variables = variables }
 
-    /// - Parameter notifySocket: where the service manager is heard by, where there is one.
+    /// - Parameter notifySocket: the socket for notifying the service manager, if there is one.
     package mutating func prepare(hasState: Bool, notifySocket: String?) {
         if hasState { set("MESH_STATE_URL", "redis://state.mesh:6379") }
         if let notifySocket { set("NOTIFY_SOCKET", notifySocket) }
-        // It invites programs to speak to the journal's own socket, which isn't there.
+        // This variable invites programs to speak to the journal's own socket, which isn't there.
         unset("JOURNAL_STREAM")
-        // Its runner has counted for mesh-launch alone.
+        // The runner has set these variables for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
         unset(LeaseFile.variableName)
         keepProxiesOut()
@@ -36,7 +36,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
 
     private func has(_ name: String) -> Bool { value(name)?.isEmpty == false }
 
-    /// `NAME=value`, in place of what the name had.
+    /// Sets `NAME=value`, replacing the name's earlier value.
     package mutating func set(_ variable: SystemText) {
         let name = variable.bytes.prefix { $0 != UInt8(ascii: "=") }
         set(String(decoding: name, as: UTF8.self), Array(variable.bytes.dropFirst(name.count + 1)))
@@ -49,7 +49,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
 
     private mutating func set(_ name: String, _ value: String) { set(name, Array(value.utf8)) }
 
-    /// In its old place, if it has one.
+    /// An existing variable keeps its position.
     private mutating func set(_ name: String, _ value: [UInt8]) {
         let start = Array("\(name)=".utf8)
         let variable = SystemText(start + value)

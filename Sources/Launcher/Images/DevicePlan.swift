@@ -95,7 +95,7 @@ struct DevicePlan {
         volumes.append(MountedVolume(source: .host(path), target: target, isReadOnly: isReadOnly))
     }
 
-    /// Of a device, or of those in a directory such as /dev/dri or /dev/bus/usb.
+    /// Notes the group of a device, or of each device in a directory such as /dev/dri or /dev/bus/usb.
     private mutating func noteGroups(of path: String, depth: Int = 0) {
         guard let group = DevicePlan.group(ofDevice: path) else {
             guard depth < 2 else { return }

@@ -1,6 +1,6 @@
-// `mesh-launch --inside-ids --only FOLDER COMMAND …`: a program that unpacks what somebody else has packed. Whatever links
-// lie in that, the program can write to this one directory alone. With `--no-devices` before it, it makes none, either: a
-// user namespace allows none to ordinary users, and root is held to the same.
+// `mesh-launch --inside-ids --only DIRECTORY COMMAND …`: runs a program that unpacks an untrusted archive. Whatever links that
+// contains, the program can write to this one directory alone. With `--no-devices` before it, it makes no devices, either: a user
+// namespace allows none to ordinary users, and root is held to the same.
 
 import CLinuxShims
 import Glibc
@@ -9,7 +9,7 @@ struct DirectorySandbox {
     private var directory: SystemText?
     private var makesDevices = true
 
-    /// Takes its words away from the beginning of a command.
+    /// Removes the sandbox's options from the beginning of a command.
     init(taking words: inout [SystemText]) {
         if words.first?.description == "--no-devices" {
             makesDevices = false

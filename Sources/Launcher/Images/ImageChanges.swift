@@ -1,4 +1,4 @@
-// What a workload changes in its image's files, and the volumes that are its alone.
+// A workload's changes to its image's files, and its private volumes.
 //
 //   STATE/images/changes/run/INSTANCE            of a plain launch, with which it goes
 //                       /kept/NAMESPACE/NAME/N   of a managed workload: there at the next start of the same image and volumes
@@ -28,7 +28,7 @@ struct ImageChanges {
     var work: String { directory + "/work" }
     var scratch: String { directory + "/scratch" }
 
-    /// As the overlay is told of them.
+    /// The path relative to the images directory, for the overlay's options.
     var inImages: String { String(directory.dropFirst(images.count + 1)) }
 
     func volume(at target: String) -> String {
@@ -42,14 +42,14 @@ struct ImageChanges {
         isKept = false
     }
 
-    /// Those of one launch, which `start` makes.
+    /// The changes of one launch, which `start` makes.
     init(of instance: InstanceID, in paths: MeshPaths) {
         images = paths.imagesDirectory
         isKept = false
         directory = "\(paths.imageChangesDirectory)/run/\(instance.bytes.prefix(8).hex)"
     }
 
-    /// Those of another program of the same launch, which go with the first's.
+    /// The changes of another program of the same launch, which are removed with the first program's.
     init(of program: String, beside first: ImageChanges) {
         self.init(
             directory: "\(first.directory)/programs/\(program)", isKept: first.isKept, images: first.images)
@@ -66,14 +66,14 @@ struct ImageChanges {
         try begin(over: base)
     }
 
-    /// Once the first's are there.
+    /// To be called once the first program's directories exist.
     func startBeside() throws(LaunchFailure) {
         guard !isKept else { return }
         try make()
         try begin(over: "")
     }
 
-    /// Kept ones are there by now.
+    /// A managed workload's directories exist by now.
     func start() throws(LaunchFailure) {
         guard !isKept else { return }
         // Until the directory is locked, nobody may look for dead ones.
@@ -88,7 +88,7 @@ struct ImageChanges {
         try begin(over: "")
     }
 
-    /// Those that the workload had before, of the first instance that doesn't run.
+    /// The workload's earlier changes, from its first instance that isn't running.
     ///
     /// - Parameter base: what they must lie over; else they begin again.
     init(keptOf workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
@@ -114,7 +114,7 @@ struct ImageChanges {
         try ImageChanges.makeDirectories(images, inImages.split(separator: "/").map(String.init))
     }
 
-    /// Each in the one before it.
+    /// Makes each part inside the one before it.
     private static func makeDirectories(_ top: String, _ parts: [String]) throws(LaunchFailure) {
         var path = top
         for part in parts {
@@ -174,7 +174,7 @@ struct ImageChanges {
 
     // MARK: The end
 
-    /// Removes what is over, of this launch and of those that were killed.
+    /// Removes obsolete changes, of this launch and of killed ones.
     ///
     /// - Parameter namespace: user namespace A; nil before there was one.
     func finish(in namespace: Int32?) {

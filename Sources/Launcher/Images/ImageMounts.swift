@@ -53,7 +53,7 @@ struct ImageMounts {
         ImageMounts.mountControlGroups()
         try mountDevices(devices)
         for tree in held { try attach(tree) }
-        // Whatever lies deeper comes later.
+        // Deeper volumes are mounted later.
         for volume in image.volumes {
             if let tree = volumes[volume.target] { try attach(tree) } else { try mountMemory(volume) }
         }
@@ -72,7 +72,7 @@ struct ImageMounts {
             sethostname(image.hostName, image.hostName.utf8.count), "can't take the name \(image.hostName)")
     }
 
-    /// What the host's tree needs is decided by whether anything of it is shown.
+    /// The masks for the host's tree, which depend on whether any of it is shown.
     private var masks: MaskPlan {
         let showsHost =
             !image.sockets.isEmpty
@@ -85,7 +85,7 @@ struct ImageMounts {
         return none
     }
 
-    // MARK: Aside
+    // MARK: Before the root changes
 
     /// - Returns: the overlay's root.
     private func mountFiles() throws(LaunchFailure) -> Int32 {
@@ -93,7 +93,7 @@ struct ImageMounts {
         // By short names, in which nothing has to be escaped.
         try checked(chdir(plan.paths.imagesDirectory), "can't enter \(plan.paths.imagesDirectory)")
         let changes = image.changes.inImages
-        // What goes with the launch needn't reach the disk.
+        // Changes that end with the launch needn't reach the disk.
         let options =
             "lowerdir=trees/\(image.stored.treeName),upperdir=\(changes)/upper,workdir=\(changes)/work,userxattr"
             + (image.changes.isKept ? "" : ",volatile")
@@ -126,7 +126,7 @@ struct ImageMounts {
         return held
     }
 
-    /// Volumes that masks are going to hide, by their places.
+    /// Holds the volumes that masks are going to hide, keyed by their mount points.
     private func holdKept(_ root: Int32) throws(LaunchFailure) -> [String: Held] {
         var held: [String: Held] = [:]
         for volume in image.volumes {
@@ -134,7 +134,7 @@ struct ImageMounts {
             if volume.isScratch { try VolumeFilling.makeEmpty(directory) }
             try VolumeFilling.fill(directory, from: root, at: volume.target)
             let volumeHeld = try hold(directory, at: volume.target, isReadOnly: volume.isReadOnly)
-            // As in an image. One that root has restored, or filled by hand, may hold some.
+            // Devices are forbidden, as in an image. A volume that root has restored, or filled by hand, may hold some.
             try checked(mesh_forbid_devices(volumeHeld.tree), "can't keep devices out of \(directory)")
             held[volume.target] = volumeHeld
         }
@@ -156,7 +156,7 @@ struct ImageMounts {
         close(held.tree)
     }
 
-    /// In place of an earlier link, which may lead to a former driver. Where a device or a library is mounted, that stays.
+    /// Replaces an earlier link, which may lead to a former driver. Where a device or a library is mounted, that stays.
     private func makeLink(_ link: DeviceEdits.Mount) throws(LaunchFailure) {
         let directory = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
         // A volume's files are the host's own.

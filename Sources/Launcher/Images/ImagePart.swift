@@ -15,7 +15,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// One of the workload's programs, with what it has of its image.
+/// A program of the workload, with the plan of its own image.
 struct ImagePart {
     let name: String
     let image: ImagePlan
@@ -23,13 +23,13 @@ struct ImagePart {
     let environment: [SystemText]
 }
 
-/// A place in memory that several programs share.
+/// A directory in memory that several programs share.
 struct SharedMemory: Equatable {
     let path: String
-    /// Or 0.
+    /// The size limit, or 0.
     let bytes: UInt64
 
-    /// Each once, with the most that is asked for.
+    /// Lists each directory once, with the largest size that is asked for.
     static func all(_ configuration: WorkloadConfiguration, in directory: String) -> [SharedMemory] {
         var sizes: [String: UInt64] = [:]
         for volume in configuration.images.flatMap(\.volumes) {

@@ -1,4 +1,4 @@
-// What a launch needs to know of the image whose files its program sees.
+// The plan for the image whose files a launch's program sees.
 
 import Workloads
 
@@ -10,10 +10,10 @@ struct ImagePlan {
     let isReadOnly: Bool
     let changes: ImageChanges
     let volumes: [MountedVolume]
-    /// Unix sockets of the host that are to be where they are there.
+    /// Unix sockets of the host that appear at the same paths inside.
     let sockets: [String]
     let devices: DevicePlan
-    /// Those that the configuration sets.
+    /// The variables that the configuration sets.
     let ownVariables: [String]
     /// Held for as long as the launcher lives, so that nobody removes the files under it.
     let lock: Int32
@@ -30,7 +30,7 @@ struct ImagePlan {
         return variables.variables
     }
 
-    /// A mask would leave nothing of them but an empty place.
+    /// A mask would leave such volumes empty.
     func refuseHiddenVolumes(_ masks: MaskPlan) throws(LaunchFailure) {
         for volume in volumes {
             guard case .host(let path) = volume.source, masks.hides(path),
@@ -43,14 +43,14 @@ struct ImagePlan {
     }
 }
 
-/// Something that comes to lie in an image's files.
+/// A volume that is mounted into an image's tree.
 struct MountedVolume: Equatable {
     enum Source: Equatable {
         /// A directory that mesh keeps, and fills from the image when it is new.
         case kept(String)
         /// A real path of the host's.
         case host(String)
-        /// Of so many bytes, or 0.
+        /// A tmpfs with its size limit in bytes, or 0.
         case memory(UInt64)
     }
 

@@ -19,7 +19,7 @@ struct ImagePreparation {
     let isDry: Bool
     /// Scratch directories of a former launch stay while this is the same; nil where there are none.
     var scratchBase: String?
-    /// Of several programs the one that this is for, and the changes of the first.
+    /// In a workload of several programs: this program's name, and the first program's changes.
     var part: (name: String, first: ImageChanges)?
 
     struct Prepared {
@@ -49,7 +49,7 @@ struct ImagePreparation {
         let program = ImageProgram(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
             terminal: Directories.environment("TERM"))
-        // What was given stays as it was given, byte for byte.
+        // The given words are kept byte for byte.
         let command = program.words.dropLast(given.count).map { SystemText($0) } + given
         guard !program.words.isEmpty || !configuration.programs.isEmpty else {
             throw LaunchFailure(
@@ -85,7 +85,7 @@ struct ImagePreparation {
         if let ordered, let found = held(name, pinned: ordered) { return found }
         if let found = held(name) {
             guard let ordered, ordered != found.0.digest, !isDry else { return found }
-            // Another one of that name is meant, which other hosts may have, though they may be slow to answer.
+            // Another image of that name is meant, which other hosts may have, though they may be slow to answer.
             for attempt in 0..<ImagePreparation.orderedAttempts {
                 if attempt > 0 { sleep(1) }
                 guard try pull(name) == .exited(code: 0), let other = held(name) else { continue }
@@ -108,7 +108,7 @@ struct ImagePreparation {
     private static let orderedAttempts = 3
 
     private func pull(_ name: ImageName) throws(LaunchFailure) -> WaitStatus {
-        // What the way to a registry is found by, which mesh's own processes have no other use for.
+        // Passes on the variables needed to reach a registry, which mesh's own processes have no other use for.
         let usual = getenv(OwnEnvironment.moreName).map { String(cString: $0) }
         let wanted = ImagePreparation.registryVariables.flatMap { [$0, $0.lowercased()] }
         setenv(OwnEnvironment.moreName, ((usual.map { [$0] } ?? []) + wanted).joined(separator: ","), 1)
@@ -129,7 +129,7 @@ struct ImagePreparation {
         "SSL_CERT_DIR",
     ]
 
-    /// With a lock under which nobody removes its files.
+    /// Returns the image with a lock that keeps its files from being removed.
     private func held(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
         let file = digest.map { paths.imageFile(name, pinned: $0) } ?? paths.imageFile(name)
         guard let bytes = FileBytes.read(file),
@@ -212,7 +212,7 @@ struct ImagePreparation {
                 if !isDry {
                     for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
                         try Directories.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
-                        // Whoever made it: set-uid programs of images may lie there.
+                        // The directory must be private, whoever made it: set-uid programs of images may lie there.
                         chmod(parent, 0o700)
                     }
                 }

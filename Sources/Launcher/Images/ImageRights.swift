@@ -6,11 +6,11 @@ import Workloads
 
 struct ImageRights {
     let user: ImageUser
-    /// What root may come to have.
+    /// The bounding set: the capabilities that root may gain.
     let capabilities: UInt64
     /// There is no other id in the namespace, and no group to be chosen.
     var isAlone: Bool
-    /// Beside the user's own; nil to keep those of the launcher.
+    /// Supplementary groups; nil to keep the launcher's.
     let groups: [UInt32]?
 
     /// Called by a process that is root there, and has every right.

@@ -49,7 +49,7 @@ struct ImageTree {
         }
         close(changed)
         if found >= 0 { close(found) }
-        // What was removed is a device without numbers.
+        // The overlay marks a removed file by a whiteout: a device with the number 0.
         if status.st_mode & S_IFMT == S_IFCHR, status.st_rdev == 0 {
             errno = ENOENT
             return -1
@@ -89,7 +89,7 @@ struct ImageTree {
         case hidden
     }
 
-    /// What a word leads to, by the PATH of the image's environment.
+    /// Resolves a command by the PATH of the image's environment.
     func search(_ word: String, path: String, directory: String) -> Search {
         let start = directory.hasSuffix("/") ? directory : directory + "/"
         let candidates =

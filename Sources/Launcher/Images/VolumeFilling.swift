@@ -1,4 +1,4 @@
-// A new volume begins as what the image has at its place: files, owners and all.
+// Fills a new volume with the image's content at its mount point: files, owners and all.
 //
 // An image that has nothing there leaves the volume *blank*, and the next image fills it. Otherwise a reader that starts
 // first would leave a database with a directory that it can't write.

@@ -13,7 +13,7 @@ import SystemIO
 struct ControlGroupLayout: Equatable {
     /// The tree of version 2, and this process's group in it; nil where it isn't seen.
     private(set) var unified: (top: String, own: String)?
-    /// This process's group in the tree of its own that a controller has.
+    /// This process's group in each controller's tree of version 1.
     private(set) var older: [String: String] = [:]
 
     /// - Parameters:

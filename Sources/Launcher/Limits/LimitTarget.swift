@@ -23,11 +23,11 @@ enum LimitTarget: Equatable {
     case top(String)
     case nowhere(why: String, fix: String)
 
-    /// Whom to ask for a group.
+    /// The socket at which systemd is asked for a group.
     var manager: String? { if case .scope(let socket) = self { socket } else { nil } }
 }
 
-/// What the kernel limits, by its names.
+/// The controllers of control groups, by the kernel's names.
 enum Controller: String, CaseIterable {
     case memory
     case processors = "cpu"
@@ -99,7 +99,7 @@ struct LimitTargets {
         return directories.map { $0 + "/systemd/private" }.first(where: Directories.exists)
     }
 
-    /// The group whose controllers the place can have.
+    /// The group whose controllers the target can have.
     private func given(_ target: LimitTarget, _ unified: (top: String, own: String)) -> String? {
         switch target {
         case .own(let directory), .top(let directory): directory

@@ -21,7 +21,7 @@ final class LimitedGroup {
     private var counter = ""
     private var counted: UInt64 = 0
 
-    /// Nil where nothing is limited. What can't be is told, and the workload runs all the same.
+    /// Nil if nothing is limited. A limit that can't be set is reported, and the workload runs all the same.
     static func make(_ configuration: WorkloadConfiguration) -> LimitedGroup? {
         guard configuration.limits.isSet else { return nil }
         let group = LimitedGroup(configuration.limits)
@@ -34,7 +34,7 @@ final class LimitedGroup {
                 targets = LimitTargets(isGiven: true)
             } catch { StandardStreams.printError("there are no limits: \(error)") }
         }
-        // All of them first: a group that is divided is no longer this process's own.
+        // All targets are found first: a group that is divided is no longer this process's own.
         for (controller, target) in controllers.map({ ($0, targets.target(of: $0)) }) {
             do throws(LaunchFailure) { try group.limit(controller, at: target, name) } catch {
                 StandardStreams.printError("\(controller) isn't limited: \(error)")
@@ -85,7 +85,7 @@ final class LimitedGroup {
         switch controller {
         case .memory:
             try LimitedGroup.set(directory + "/memory.max", to: "\(limits.memory)")
-            // As much again, as docker has it; a kernel may have no swap to limit.
+            // As much swap as memory, as in docker; a kernel may have no swap to limit.
             _ = FileBytes.set(directory + "/memory.swap.max", to: "\(limits.memory)")
             counter = directory + "/memory.events"
         case .processors:
@@ -107,7 +107,7 @@ final class LimitedGroup {
         }
     }
 
-    /// One more, since the workload's first process is mesh's.
+    /// Allows one extra process, since the workload's first process is mesh's.
     private func setProcesses(in directory: String) throws(LaunchFailure) {
         try LimitedGroup.set(directory + "/pids.max", to: "\(limits.processes + 1)")
     }
@@ -118,7 +118,7 @@ final class LimitedGroup {
         throw LaunchFailure("can't write \(value) to \(file): \(errorText(code))", fix: "")
     }
 
-    /// Those that launchers left that were killed. One that has processes can't be removed, and a new one is spared.
+    /// Removes the groups of killed launchers. A group that has processes can't be removed, and a new one is spared.
     private static func sweep(beside directory: String) {
         let parent = directory[..<(directory.lastIndex(of: "/") ?? directory.endIndex)]
         for name in FileBytes.names(in: String(parent)) where name.hasPrefix("mesh-") {
@@ -139,7 +139,7 @@ final class LimitedGroup {
         }
     }
 
-    /// What the kernel has ended a process for since this was last asked; nil where it hasn't.
+    /// Why the kernel has killed a process since the last call; nil if it hasn't.
     func newKillReason() -> String? {
         let line = (FileBytes.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
         guard let count = line.flatMap({ UInt64($0.dropFirst(9)) }), count > counted else { return nil }

@@ -19,7 +19,7 @@ struct ScopeRequest {
         }
         let socket = try checked(connection ?? -1, "can't reach systemd at \(path)")
         defer { close(socket) }
-        // Who asks, the kernel says; the user's number in hexadecimal digits of its decimal ones is D-Bus' form.
+        // The kernel identifies the caller; D-Bus wants the user id's decimal digits encoded in hexadecimal.
         let user = "\(geteuid())".utf8.map { "3\($0 - UInt8(ascii: "0"))" }.joined()
         StandardStreams.write(Array("\0AUTH EXTERNAL \(user)\r\n".utf8), to: socket)
         let reader = BusReader(socket: socket)
@@ -29,7 +29,7 @@ struct ScopeRequest {
         let before = FileBytes.read("/proc/\(process)/cgroup")
         StandardStreams.write(Array("BEGIN\r\n".utf8) + message(), to: socket)
         try reader.answer()
-        // The answer is that it will be done.
+        // The answer only promises the move, so wait for it.
         for _ in 0..<2_000 where FileBytes.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
         guard FileBytes.read("/proc/\(process)/cgroup") != before else {
             throw LaunchFailure("systemd hasn't made \(name) within 2 s", fix: "see systemctl status")
@@ -51,7 +51,7 @@ struct ScopeRequest {
             add("PIDs", "au") { value in value.array(alignment: 4) { $0.number(UInt32(process)) } }
             add("Delegate", "b") { $0.number(1) }
             add("CollectMode", "s") { $0.text("inactive-or-failed") }
-            // At the host's end the runner ends it, and only then does systemd.
+            // At shutdown the runner stops the workload before systemd does.
             add("Before", "as") { value in value.array(alignment: 4) { $0.text("mesh-runner.service") } }
         }
         // Further units: none.
@@ -98,7 +98,7 @@ struct BusWriter {
         // Little-endian, a call, no flags, version 1.
         message.bytes = [UInt8(ascii: "l"), 1, 0, 1]
         message.number(UInt32(body.count))
-        // Its serial number.
+        // The message's serial number.
         message.number(1)
         message.array(alignment: 8) { fields in
             for (code, type, value) in [(1, "o", path), (2, "s", interface), (3, "s", member)]
@@ -119,7 +119,7 @@ struct BusWriter {
     }
 }
 
-/// What comes back: an opening line, and messages.
+/// Reads D-Bus replies: an opening line, and messages.
 struct BusReader {
     let socket: Int32
 
@@ -132,7 +132,7 @@ struct BusReader {
         return nil
     }
 
-    /// Passes over signals, and throws what an error says. One thing is asked, so that the first answer is the one.
+    /// Skips signals, and throws an error reply's text. Only one call is made, so the first reply is its answer.
     func answer() throws(LaunchFailure) {
         while let head = take(16) {
             let isLittle = head[0] == UInt8(ascii: "l")

@@ -1,4 +1,4 @@
-// What the workload must not see of the host's file tree, as a value.
+// The parts of the host's file tree that the workload must not see, as a value.
 //
 // Every masked place is a way around the network, or to the keys: sockets of mesh itself, of the session
 // and system buses, of name services, container engines and terminal multiplexers. An empty tmpfs lies
@@ -6,7 +6,7 @@
 // B is entered, they are locked in B: root inside can't undo them.
 
 package struct MaskPlan: Equatable, Sendable {
-    /// Something of the host that lies at a place inside.
+    /// A path of the host that is bind-mounted inside.
     package struct Bind: Equatable, Sendable {
         package var source: String
         package var target: String
@@ -77,7 +77,7 @@ package struct MaskPlan: Equatable, Sendable {
         path == directory || path.hasPrefix(directory + "/")
     }
 
-    /// The places of the design's "Masks" on any host.
+    /// The paths to mask on any host.
     ///
     /// - Parameters:
     ///   - own: mesh's directories.

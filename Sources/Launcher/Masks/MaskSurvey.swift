@@ -15,7 +15,7 @@ extension MaskPlan {
                 sessionDirectory: Directories.environment("XDG_RUNTIME_DIR"), userID: account.userID,
                 multiplexers: multiplexers(account)),
             configurationFile: configurationFile, sockets: configuration.sockets + systemLog(), look: look)
-        // By which this host gives its images to others, and can't change them.
+        // This workload serves the host's images to other hosts, and can't change them.
         if IdentityPattern.meshOwn.matches(configuration.workload),
             configuration.workload.name.hasPrefix("images-"),
             let (path, _) = look(paths.imageBlobsDirectory + "/sha256")
@@ -26,7 +26,7 @@ extension MaskPlan {
         return plan
     }
 
-    /// Where systemd's /dev/log leads. Whoever logs by syslog(3) isn't told that nobody hears it.
+    /// Where systemd's /dev/log leads. A program that logs by syslog(3) isn't told that nobody hears it.
     private static func systemLog() -> [String] {
         ["/run/systemd/journal/dev-log"].filter(Directories.exists)
     }

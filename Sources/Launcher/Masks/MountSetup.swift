@@ -98,7 +98,7 @@ struct MountSetup {
         if bind.isReadOnly { try makeReadOnly(target) }
     }
 
-    /// Of a copy of mounts, by its descriptor.
+    /// Takes the descriptor of a detached copy of mounts.
     static func isDirectory(_ tree: Int32) -> Bool {
         var status = stat()
         return fstat(tree, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
@@ -161,7 +161,7 @@ enum MountFlag {
     static let recursive: UInt = 16384
     static let `private`: UInt = 1 << 18
 
-    /// What a remount must say again, from the flags of statvfs(3): the first four are the same bits.
+    /// The flags that a remount must repeat, from the flags of statvfs(3): the first four are the same bits.
     static func kept(of status: UInt) -> UInt {
         let (noAccessTimes, noDirectoryAccessTimes, relativeTimes): (UInt, UInt, UInt) = (1024, 2048, 4096)
         return status

@@ -16,9 +16,9 @@ import Workloads
 struct Builder {
     let plan: LaunchPlan
     let signals: InheritedSignals
-    /// To the launcher.
+    /// The socket to the launcher.
     let channel: Int32
-    /// A, which the sidecar is in (EarlyLaunch).
+    /// User namespace A, which the sidecar is in (EarlyLaunch).
     let userNamespace: Int32
     /// For init.
     let initChannel: Int32

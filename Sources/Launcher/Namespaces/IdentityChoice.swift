@@ -5,7 +5,7 @@ import SystemIO
 import Workloads
 
 extension IdentityPlan {
-    /// What the configuration asks for, on this host, for the account that the launcher runs as.
+    /// The ids that the configuration asks for, on this host, for the account that the launcher runs as.
     static func choose(
         _ user: WorkloadConfiguration.User, account: Account
     ) throws(LaunchFailure) -> IdentityPlan {

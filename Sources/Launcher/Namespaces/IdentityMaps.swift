@@ -8,7 +8,7 @@ extension IdentityPlan {
     func write(_ process: pid_t) throws(LaunchFailure) {
         switch writer {
         case .anybody, .launcher:
-            // Who isn't root may map a group only where setgroups(2) is given up.
+            // A user other than root may map a group only where setgroups(2) is given up.
             if writer == .anybody { try IdentityPlan.set("/proc/\(process)/setgroups", to: "deny") }
             try IdentityPlan.set("/proc/\(process)/uid_map", to: IdentityPlan.text(users))
             try IdentityPlan.set("/proc/\(process)/gid_map", to: IdentityPlan.text(groups))

@@ -21,7 +21,7 @@ package struct IdentityPlan: Equatable, Sendable {
         }
     }
 
-    /// Who may write A's maps.
+    /// The process that may write A's maps.
     package enum Writer: Equatable, Sendable {
         /// Any launcher: for its own id alone.
         case anybody
@@ -34,7 +34,7 @@ package struct IdentityPlan: Equatable, Sendable {
     package var users: [Extent]
     package var groups: [Extent]
     package var writer: Writer
-    /// Of B; `outside` counts in A.
+    /// The map of B; `outside` counts in A.
     package var innerUsers: [Extent]
     package var innerGroups: [Extent]
     /// The workload keeps its caller's ids, and so gets no capability and no new privileges.

@@ -20,7 +20,7 @@ struct HostSettings {
         "ipv4/tcp_slow_start_after_idle", "ipv4/tcp_abort_on_overflow", reuse, waitingMaximum,
     ]
 
-    /// Of the network namespace that the caller is in.
+    /// Reads the settings of the caller's network namespace.
     static func read() -> HostSettings {
         var settings = HostSettings()
         for path in paths {
@@ -36,7 +36,7 @@ struct HostSettings {
         // 2 allows it on the loopback alone.
         if values[HostSettings.reuse] == "2" { values[HostSettings.reuse] = "1" }
         let ends = values[HostSettings.portRange]?.split(separator: " ").compactMap { Int($0) } ?? []
-        // That takes timestamps, which libslirp lacks. So connections in TIME_WAIT may have a quarter of the ports at most.
+        // Reuse needs timestamps, which libslirp lacks. So connections in TIME_WAIT may have a quarter of the ports at most.
         if datapath == .slirp, values[HostSettings.reuse] == "1", ends.count == 2 {
             let allowed = values[HostSettings.waitingMaximum].flatMap { Int($0) } ?? .max
             values[HostSettings.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"

@@ -1,4 +1,4 @@
-// The networks, made for real.
+// Makes the networks in the real kernel.
 
 import CLinuxShims
 import Glibc
@@ -12,7 +12,7 @@ final class KernelNetworkMaker: NetworkMaker {
     private(set) var tap: Int32 = -1
     /// A netlink socket of M, by which its calls can be held; -1 where the kernel has none.
     private(set) var dials: Int32 = -1
-    /// The same of W.
+    /// The same kind of socket in W.
     private(set) var packets: Int32 = -1
 
     init() {}

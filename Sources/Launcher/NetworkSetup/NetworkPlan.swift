@@ -61,7 +61,7 @@ package struct NetworkPlan: Equatable, Sendable {
         case mtu(String, UInt32)
         case address(AddressPrefix, String)
         case route(Route)
-        /// What comes from this address is led by the port proxy's table.
+        /// Packets from this address are routed by the port proxy's table.
         case portProxyRule(AddressPrefix)
     }
 
@@ -85,7 +85,7 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let meshGatewayV6 = IPAddress(high: 0xFE80 << 48, low: 1)
 
     package var steps: [Placed]
-    /// After the others, and each may fail: then there is no IPv6.
+    /// These steps run last, and each may fail: then there is no IPv6.
     package var stepsOfIPv6: [Placed]
 
     /// - Parameters:
@@ -196,7 +196,7 @@ package struct NetworkPlan: Equatable, Sendable {
         ]
     }
 
-    /// What is set in a namespace before a device is made in it.
+    /// The sysctls to set in a namespace before a device is made in it.
     ///
     /// - Parameter pingGroups: group ids of user namespace A.
     package static func settings(_ space: Space, pingGroups: ClosedRange<UInt32>) -> [Setting] {

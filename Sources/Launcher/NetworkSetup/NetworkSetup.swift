@@ -2,11 +2,11 @@
 
 import Workloads
 
-/// What the set-up asks of the kernel. The process moves: a namespace that `enterNew` makes is the one
-/// that settings, TAP and later calls refer to.
+/// The kernel operations that the set-up needs. The process moves: a namespace that `enterNew` makes is the one that settings,
+/// TAP and later calls refer to.
 protocol NetworkMaker {
     mutating func enterNew(_ space: NetworkPlan.Space) throws(LaunchFailure)
-    /// - Returns: false for an optional one that this kernel hasn't.
+    /// - Returns: false for an optional setting that this kernel lacks.
     @discardableResult
     mutating func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool
     /// Joins both namespaces, standing in the workload's.

@@ -10,7 +10,7 @@ package struct OwnAddress: Equatable, Sendable {
     package var v6: IPAddress?
     package var ranges = LaunchRanges()
 
-    /// What stands for it in a dry run before there is a domain.
+    /// The placeholder for a dry run before there is a domain.
     package static let unknown = OwnAddress(v4: 0, v6: nil)
 
     package init(v4: UInt32, v6: IPAddress?) {

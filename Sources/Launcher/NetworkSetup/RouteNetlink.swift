@@ -45,7 +45,7 @@ final class RouteNetlink {
         know(name, index: NetworkPlan.workloadDeviceIndex)
     }
 
-    /// Spares the question.
+    /// Records a device's index, which spares asking the kernel.
     func know(_ device: String, index: Int32) { indexes[device] = index }
 
     func change(_ device: String, up: Bool = false, mtu: UInt32? = nil) throws(LaunchFailure) {
@@ -124,7 +124,7 @@ final class RouteNetlink {
             "can't add the route to \(route.destination) by \(route.device)")
     }
 
-    /// Answers that come from this address are led by the port proxy's table, before any other but the kernel's own.
+    /// Answers that come from this address are routed by the port proxy's table, before any other but the kernel's own.
     func addPortProxyRule(from source: AddressPrefix) throws(LaunchFailure) {
         guard let rule = rtnl_rule_alloc() else { throw RouteNetlink.outOfMemory }
         defer { rtnl_rule_put(rule) }

@@ -1,4 +1,4 @@
-// Finds out what `RangeChoice` decides by, and keeps its decision: STATE/addresses/NAMESPACE/NAME.
+// Gathers the inputs of `RangeChoice`, and keeps its decision: STATE/addresses/NAMESPACE/NAME.
 
 import Glibc
 import Identity
@@ -54,7 +54,7 @@ enum WorkloadRange {
         }
     }
 
-    /// Their routes may stand in other tables, or be gone while a device is down.
+    /// The networks of the host's devices, whose routes may be in other tables, or gone while a device is down.
     private static func ownNetworks() -> [IPNetwork] {
         var list: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&list) == 0, let first = list else { return [] }

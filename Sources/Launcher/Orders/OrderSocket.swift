@@ -1,4 +1,4 @@
-// Where the launcher takes orders for further programs: whoever isn't the workload's own user or root is not heard.
+// The socket at which the launcher takes orders for further programs, from the workload's own user or root only.
 
 import Glibc
 import SystemIO
@@ -12,7 +12,7 @@ struct OrderSocket {
         listener = try UnixAddress.listen(at: directory + "/" + MeshPaths.ordersSocketName, .packets)
     }
 
-    /// The next one who may ask; nil where there is none.
+    /// The next authorized connection; nil if there is none.
     func accept() -> Int32? {
         while let (connection, _) = Socket.accept(from: listener) {
             if Socket.peerIsOwnUserOrRoot(connection) { return connection }

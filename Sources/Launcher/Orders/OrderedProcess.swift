@@ -15,9 +15,9 @@ struct ExecutionContext {
     let directory: SystemText?
     /// The workload has its caller's ids, and so no capability.
     let isKept: Bool
-    /// Its address in the mesh.
+    /// The workload's address in the mesh.
     let own: UInt32
-    /// Of programs of an image.
+    /// Set for programs of an image.
     let rights: ImageRights?
 
     init(_ plan: LaunchPlan, workload: pid_t) throws(LaunchFailure) {
@@ -34,7 +34,7 @@ struct ExecutionContext {
         rights = plan.image?.rights
     }
 
-    /// That of a program with an image of its own.
+    /// The context of a program with an image of its own.
     init(_ part: ImagePart, mounts: Int32, beside first: ExecutionContext) {
         namespaces = [first.namespaces[0], mounts]
         environment = WorkloadEnvironment(part.environment)
@@ -44,7 +44,7 @@ struct ExecutionContext {
         rights = part.image.rights
     }
 
-    /// With no more rights than the workload's first process had.
+    /// Enters the workload, with no more rights than its first process had.
     func enter() throws(LaunchFailure) {
         for namespace in namespaces {
             try checked(mesh_enter_namespace(namespace, 0), "can't enter the workload")
@@ -78,7 +78,7 @@ struct OrderedProcess {
         }
     }
 
-    /// To where the workload began, if that can still be reached, and from there to the one that is asked for.
+    /// Changes to the workload's initial directory, if that can still be reached, and from there to the requested one.
     private func enterDirectory() throws(LaunchFailure) {
         if let directory = context.directory { _ = chdir(directory.terminated) }
         guard let directory = order.directory.map({ SystemText($0) }), chdir(directory.terminated) < 0 else {

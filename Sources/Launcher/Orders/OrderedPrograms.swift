@@ -23,15 +23,15 @@ struct OrderedPrograms {
         /// Which of the workload's programs it runs.
         var run: String?
         var stopSignal = SIGTERM
-        /// It only hears of a program that somebody else has ordered.
+        /// The client only follows a program that another client has ordered.
         var isFollower = false
     }
 
     private let context: ExecutionContext
-    /// Those of the workload's programs, where it has several, by their names.
+    /// The contexts of the workload's programs by name, if it has several.
     private let contexts: [String: ExecutionContext]
     private var clients: [Client] = []
-    /// Those that run: by their numbers, which are their sessions', too.
+    /// The pids of the running programs, which are their session ids, too.
     private(set) var processes: Set<pid_t> = []
 
     init(context: ExecutionContext, contexts: [String: ExecutionContext]) {
@@ -39,7 +39,7 @@ struct OrderedPrograms {
         self.contexts = contexts
     }
 
-    /// What init waits for.
+    /// The descriptors that init polls.
     var connections: [Int32] { clients.map(\.connection) }
 
     mutating func admit(_ connection: Int32) { clients.append(Client(connection: connection)) }
@@ -68,7 +68,7 @@ struct OrderedPrograms {
         guard processes.remove(process) != nil else { return false }
         for index in clients.indices where clients[index].process == process {
             clients[index].hasEnded = true
-            // Closed by whoever asked: closed here, with a signal unread, it would lose the report.
+            // The client closes the connection: a close here, with a signal unread, would lose the report.
             OrderedPrograms.report(.ended(waitStatus: status), to: clients[index].connection)
         }
         return true
@@ -128,7 +128,7 @@ struct OrderedPrograms {
         return order
     }
 
-    /// For whoever is to end one of the workload's programs, and no other.
+    /// For a client that is to end one of the workload's programs, and no other.
     private mutating func follow(_ index: Int, _ program: String) {
         guard let known = clients.first(where: { $0.run == program && $0.process != 0 && !$0.hasEnded })
         else {
@@ -145,7 +145,7 @@ struct OrderedPrograms {
     private func signal(_ client: Client, _ number: Int32, toGroup: Bool) {
         guard client.process != 0, !client.hasEnded else { return }
         let number = client.isFollower && number == SIGTERM ? client.stopSignal : number
-        // One that has only just been forked leads no group yet.
+        // A process that has only just been forked leads no group yet.
         if !toGroup || kill(-client.process, number) < 0 { kill(client.process, number) }
     }
 

@@ -14,8 +14,8 @@ struct ProbeRun {
 
     private static let lineBytesMaximum = 1_024
 
-    /// Ends the process: with exit code 0 where all is well, else with the reason on standard output. Whoever asked
-    /// ends one that waits for too long.
+    /// Ends the process: with exit code 0 where all is well, else with the reason on standard output. The client ends a probe
+    /// that waits for too long.
     func run() -> Never {
         if let reason = reason() {
             StandardStreams.write(Array("\(reason)\n".utf8), to: 1)
@@ -40,7 +40,7 @@ struct ProbeRun {
         return ProbeRun.judge(Array(call.received.prefix(ProbeRun.lineBytesMaximum)))
     }
 
-    /// Those whom a connection to the port reaches, by the kernel's table: a program may take one connection alone, and
+    /// The listeners that a connection to the port reaches, by the kernel's table: a program may take one connection alone, and
     /// couldn't tell ours from a caller's. Nil where the kernel doesn't tell.
     private func listeners() -> [mesh_listener]? {
         let diagnosis = mesh_diagnosis_socket()
@@ -57,14 +57,14 @@ struct ProbeRun {
         }
     }
 
-    /// What is wrong with a port on which these listen.
+    /// The problem of a port with these listeners; nil if there is none.
     static func judge(_ listeners: [mesh_listener], of port: UInt16) -> String? {
         if listeners.isEmpty { return "port \(port): \(errorText(ECONNREFUSED))" }
         let isStuck = listeners.allSatisfy { $0.is_full != 0 }
         return isStuck ? "port \(port): its program takes no connections, and no more can wait" : nil
     }
 
-    /// What is wrong with the first line of an answer; nil where the page is there, or somewhere else.
+    /// The problem with an answer's status line; nil for a success or a redirect.
     static func judge(_ answer: [UInt8]) -> String? {
         let head = HTTPMessageHead(parsing: answer)
         guard let status = head.status else {

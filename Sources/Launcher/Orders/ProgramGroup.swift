@@ -5,8 +5,8 @@
 //   launcher ── a connection for each run of a program ──► init ── fork ──► the program
 //       ◄──────────────────────── its end ──────────────────┘
 //
-//   The workload's first process is a placeholder, which holds the namespaces and never runs anything. What is to be
-//   started, and when the workload ends, says a `ProgramSet`.
+//   The workload's first process is a placeholder, which holds the namespaces and never runs anything. A `ProgramSet` decides
+//   which programs start, and when the workload ends.
 
 import CLinuxShims
 import Glibc
@@ -16,10 +16,10 @@ import Workloads
 
 struct ProgramGroup {
     private struct Member {
-        /// To init, for as long as it runs; else -1.
+        /// The connection to init while the program runs; else -1.
         var connection: Int32 = -1
         var log: OutputLog?
-        /// What it gets in place of SIGTERM.
+        /// The signal that the program gets in place of SIGTERM.
         var stopSignal = SIGTERM
     }
 
@@ -51,10 +51,10 @@ struct ProgramGroup {
 
     // MARK: The loop
 
-    /// What the launcher waits for.
+    /// The descriptors that the launcher polls.
     var descriptors: [Int32] { members.flatMap { [$0.connection] + ($0.log?.readers ?? []) } }
 
-    /// In nanoseconds.
+    /// The next deadline, in nanoseconds.
     var next: UInt64? { programs.next?.nanoseconds }
 
     /// The workload's wait status, once it has ended.
@@ -84,7 +84,7 @@ struct ProgramGroup {
         }
     }
 
-    /// A signal that the launcher got is every program's.
+    /// Passes a signal that the launcher got on to every program.
     ///
     /// - Parameter isLast: nothing is to be started after it.
     mutating func pass(_ number: Int32, isLast: Bool) {
@@ -114,7 +114,7 @@ struct ProgramGroup {
         let program = programs.entries[index].program
         var order = ProgramOrder(words: program.command.map { Array($0.utf8) })
         if program.hasImage {
-            // Its place knows the rest.
+            // The program's `ExecutionContext` supplies the rest.
             let part = plan.parts.first { $0.name == program.name }
             order.words = (part?.command ?? plan.command).map(\.bytes)
             order.program = program.name
@@ -169,15 +169,15 @@ struct ProgramGroup {
         noteStandings()
     }
 
-    /// For `mesh ps`.
+    /// Saves the programs' statuses for `mesh ps`.
     private func noteStandings() {
         let wall = WallTime.current()
         let standings = programs.standings(
             at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
-        // Where the disk is full, the last ones stay.
+        // If the disk is full, the previous statuses stay.
         try? FileBytes.replace(standingsFile, with: ProgramStatus.encoded(standings), isDurable: false)
     }
 
-    /// What was said last, once no process of the workload runs.
+    /// Drains the remaining output, once no process of the workload runs.
     mutating func finish() { for index in members.indices { members[index].log?.drain() } }
 }

@@ -16,7 +16,7 @@ struct OutputFiles {
     /// -1 where it couldn't be made.
     private var file: Int32 = -1
     private var size: UInt64 = 0
-    /// Bytes of the program's that no file has, and why.
+    /// The count of lost output bytes, and the errno.
     private var lost: (count: Int, code: Int32)?
     private var hasComplained = false
 
@@ -88,7 +88,7 @@ struct OutputFiles {
         lost = ((lost?.count ?? 0) + count, code)
     }
 
-    /// All of it, or nothing: a part would end inside an entry.
+    /// Writes all bytes or none: a partial write would end inside an entry.
     private mutating func write(_ bytes: ArraySlice<UInt8>) -> Bool {
         guard file >= 0 else { return false }
         var rest = bytes

@@ -1,4 +1,4 @@
-// What the program says, on its way to the log.
+// Copies the program's output to its log.
 //
 // Theory of operation
 //
@@ -47,7 +47,7 @@ struct OutputLog {
         buffer = .allocate(byteCount: OutputLog.bufferBytes, alignment: 16)
     }
 
-    /// What a pipe holds.
+    /// A pipe's capacity.
     private static let bufferBytes = 64 << 10
 
     /// Descriptors that no process but the launcher may have.
@@ -95,7 +95,7 @@ struct OutputLog {
         flush(holding: held, at: time)
     }
 
-    /// Written at once; below the least that a file may hold.
+    /// Bytes of one write; below the smallest size limit of a file.
     private static let batchBytes = 60 << 10
 
     private mutating func flush(holding count: Int, at time: WallTime) {
@@ -105,7 +105,7 @@ struct OutputLog {
 
     // MARK: The end
 
-    /// Takes what is left once every process of the workload has ended, and says how it did.
+    /// Drains the output once every process of the workload has ended, and logs the outcome.
     mutating func finish(_ outcome: Outcome, _ why: String? = nil) {
         note(outcome.text + (why.map { ": it \($0)" } ?? ""))
     }

@@ -1,4 +1,4 @@
-// What is there of a launch before its plan is whole: the instance's directory, and the first sidecar.
+// The parts of a launch that exist before its plan is complete: the instance's directory, and the first sidecar.
 //
 // Theory of operation
 //

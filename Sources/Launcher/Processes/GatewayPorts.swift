@@ -11,9 +11,9 @@ import Workloads
 
 struct GatewayPorts {
     private var sockets: [(line: Publication, descriptor: Int32)]
-    /// To `mesh forward`; -1 for other launches.
+    /// The socket to `mesh forward`; -1 for other launches.
     let channel: Int32
-    /// Of the last attempts, for the runner; nil unless it is a host's gateway.
+    /// The file with the results of the last attempts, for the runner; nil unless this is a host's gateway.
     private let file: String?
     private var tried: [GatewayPort] = []
     private var lines: [Publication] = []

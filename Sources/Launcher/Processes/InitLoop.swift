@@ -1,4 +1,4 @@
-// What init does for the rest of its life: it reaps, passes signals on, and starts programs by order.
+// The main loop of init: it reaps, passes signals on, and starts programs by order.
 
 import CLinuxShims
 import Glibc
@@ -10,11 +10,11 @@ struct InitLoop {
     let channel: Int32
     private var leftBehind: OrphanedProcesses
     private var agents: AgentNotices
-    /// What the program gets in place of SIGTERM.
+    /// The signal that the program gets in place of SIGTERM.
     private let stopSignal: Int32
     private var ordered: OrderedPrograms
     private var direct = DirectSignals()
-    /// Somebody wants it to end.
+    /// The workload has been asked to end.
     private var isEnding = false
 
     init(
@@ -102,7 +102,7 @@ struct InitLoop {
             let child = waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)
             guard child > 0 else { return }
             guard child == workload else {
-                // One that is stopped is its terminal's matter.
+                // A stopped child is left to its terminal.
                 if status & 0xFF != 0x7F, status != 0xFFFF { _ = ordered.ended(child, status) }
                 continue
             }

@@ -48,7 +48,7 @@ struct InitialProcess {
             Packet.send(InitReport.failed(error.description).encoded(), to: channel)
             _exit(ExitCode.ownFailure)
         }
-        // What it says of the program is for the log, too.
+        // Init's messages about the program go to the log, too.
         if let stream = plan.output.last { dup2(stream, 2) }
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
         var loop = InitLoop(

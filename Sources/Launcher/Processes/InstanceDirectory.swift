@@ -36,7 +36,7 @@ struct InstanceDirectory {
         orders = try OrderSocket(in: path)
     }
 
-    /// With what workload and sidecar read.
+    /// Writes the files that workload and sidecar read.
     func fill(_ plan: LaunchPlan) throws(LaunchFailure) {
         let content = InstanceDirectory.launchRecord(plan)
         try checked(
@@ -83,8 +83,7 @@ struct InstanceDirectory {
         return gate
     }
 
-    /// Who runs here: `[process id, command's base name, start in milliseconds since 1970, what the launcher
-    /// speaks]`.
+    /// The launch's record: `[process id, command's base name, start in milliseconds since 1970, launcher's protocol level]`.
     private static func launchRecord(_ plan: LaunchPlan) -> [UInt8] {
         let name = plan.command[0].description.split(separator: "/").last.map { String($0) } ?? ""
         return CBOR.array([
@@ -112,7 +111,7 @@ struct InstanceDirectory {
 
     func remove() { _ = try? removeTree(path) }
 
-    /// Removes the directories that launchers left that were killed.
+    /// Removes the directories of killed launchers.
     static func sweep(_ paths: MeshPaths) {
         guard let gate = try? gate(paths) else { return }
         defer { close(gate) }

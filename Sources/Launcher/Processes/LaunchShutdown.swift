@@ -1,4 +1,4 @@
-// The end of a launch: everything ends that it started, and then the launcher as its workload did.
+// The end of a launch: everything that it started is ended, and then the launcher exits as its workload did.
 
 import CLinuxShims
 import Glibc
@@ -61,7 +61,7 @@ struct LaunchShutdown {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             if child > 0 {
                 _ = supervisor.sidecar.children.reaped(child)
-                // What the workload said last leaves by the stack, as long as its sidecar lives.
+                // The workload's last bytes leave by the stack, so that runs as long as its sidecar lives.
                 if child == supervisor.sidecar.processID { supervisor.sidecar.children.end(nil) }
                 continue
             }

@@ -1,4 +1,4 @@
-// What the launcher's own processes say to each other. All run the same executable.
+// Messages between the launcher's own processes. All run the same executable.
 
 import Primitives
 import Workloads
@@ -7,15 +7,15 @@ import Workloads
 enum BuilderReport: Equatable {
     /// Descriptors beside it: W, M (veth only), TAP (where there is one).
     case network(SidecarNetwork)
-    /// Beside it a netlink socket of M, by which calls can be held there.
+    /// Comes with a netlink socket of M, by which calls can be held there.
     case dials
-    /// The same of W.
+    /// Comes with such a socket of W.
     case packets
     case initial(processID: Int32)
     case failed(String)
 }
 
-/// From init, and from the workload before it is one, to the launcher.
+/// From init, and from the workload's process before its exec, to the launcher.
 enum InitReport: Equatable {
     /// Sent by the workload's process itself, so that the kernel tells the launcher its number.
     case prepared
@@ -32,7 +32,7 @@ enum InitOrder: Equatable {
     case forward(signal: Int32, value: Int64?)
     /// The terminal is gone, and the launcher alone was told, as leader of its session.
     case hangUp(signal: Int32)
-    /// Somebody who may order programs. The connection is beside it.
+    /// Comes with the connection of a client that may order programs.
     case serve
 }
 

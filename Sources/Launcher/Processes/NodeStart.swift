@@ -6,9 +6,9 @@
 //   the launch is still under way: a node may end at any moment. Nobody waits for one that was started; the
 //   sidecar tries again until it answers. Several that are started at once become one, by their lock.
 //
-//   All launches of a user share it, so it gets nothing of the one that started it: neither its variables
-//   (OwnEnvironment) nor its limits, priority and processors. What only root could give back, a later launch
-//   that has more of it gives, by a node of its own in place of the poor one.
+//   All launches of a user share it, so it gets nothing of the one that started it: neither its variables (OwnEnvironment) nor
+//   its limits, priority and processors. Some of those only root could raise again; a later launch that has better ones replaces
+//   the node.
 
 import CLinuxShims
 import Glibc
@@ -23,7 +23,7 @@ enum NodeStart {
             guard isPoor(node) else { return }
             end(node, paths)
         }
-        // That of all users is started again by its unit.
+        // The node that all users share is started again by its unit.
         if SystemNode.serves(paths) { return }
         try refuseReadOnly(paths.state, "state", "MESH_STATE_DIR")
         try refuseReadOnly(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
@@ -36,7 +36,7 @@ enum NodeStart {
             standing: wanted)
     }
 
-    /// For who asks every two milliseconds: a node that has ended meanwhile is started again, now and then.
+    /// For a caller that polls every two milliseconds: a node that has ended meanwhile is started again, now and then.
     static func again(_ attempt: Int, _ paths: MeshPaths) throws(LaunchFailure) {
         let interval = Int(Limits.nodeRequestDelay.milliseconds)
         guard attempt % interval == 0 else { return }
@@ -46,7 +46,7 @@ enum NodeStart {
         try ensure(paths, programs: try Programs.beside())
     }
 
-    /// What the last node that was started from a launch said before it had a log: why it can't serve.
+    /// Why the last node that a launch started can't serve, as it said before it had a log.
     static func lastError(_ paths: MeshPaths) -> String? {
         guard answering(paths.topicsSocket) == nil,
             let text = FileBytes.read(errorFile(paths), limit: Limits.logLineBytesMaximum)
@@ -68,7 +68,7 @@ enum NodeStart {
         return peer.process
     }
 
-    /// Of a read-only disk only the node would know, whose log can't be written then.
+    /// Otherwise only the node would notice a read-only disk, and it couldn't write its log.
     private static func refuseReadOnly(
         _ directory: String, _ what: String, _ variable: String
     ) throws(LaunchFailure) {
@@ -82,12 +82,12 @@ enum NodeStart {
 // MARK: - Limits and priority
 
 extension NodeStart {
-    /// What a process that serves all launches is to have.
+    /// The limits and priority for a process that serves all launches.
     static let wanted = mesh_standing(
         open_files: UInt64(Limits.nodeOpenFiles), address_space: .max, data: .max, file_size: .max,
         processor_seconds: .max, processes: .max, nice: 0)
 
-    /// Whether this process could give a node more than that one has.
+    /// Whether this process could give a node better limits or priority than the running one has.
     private static func isPoor(_ node: pid_t) -> Bool {
         var own = mesh_standing()
         var its = mesh_standing()

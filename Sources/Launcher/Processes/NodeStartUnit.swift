@@ -5,7 +5,7 @@ import Glibc
 
 enum NodeStartUnit {
     private static let name = "mesh-node.service"
-    /// The unit runs without them: a node of other directories, or of a test's, isn't its.
+    /// The unit runs without these variables, so it can't be the node of other directories, or of a test.
     private static let foreign = [
         "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR", "MESH_LEAF_SECONDS",
         "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", OwnEnvironment.moreName,

@@ -6,7 +6,7 @@ import Glibc
 import SystemIO
 
 struct NotifyRelay {
-    /// What a datagram of ours may hold.
+    /// The size limit of a relayed datagram.
     static let bytesMaximum = 4096
 
     let socket: Int32

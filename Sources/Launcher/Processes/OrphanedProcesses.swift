@@ -7,14 +7,14 @@ import SystemIO
 struct OrphanedProcesses {
     struct Process {
         let name: String
-        /// It has a session of its own, as a daemon has.
+        /// The process has a session of its own, as a daemon has.
         var isDetached = false
-        /// It runs, or waits for a disk.
+        /// The process runs, or waits for a disk.
         var isBusy = false
     }
 
-    /// Those that are just ending get time: until all have slept for `quiet` looks, and `most` looks in all. The pause
-    /// between two looks is in microseconds.
+    /// Processes that are just ending get time: until all have slept for `quiet` checks, and `most` checks in all. The pause
+    /// between two checks is in microseconds.
     private static let grace: (pause: useconds_t, quiet: Int, most: Int) = (5_000, 10, 400)
     /// Started on demand for another program, and not missed after its end.
     private static let helpers: Set<String> = [
@@ -103,7 +103,7 @@ struct OrphanedProcesses {
         }
     }
 
-    /// What keeps a server in the foreground, by the name of its process.
+    /// The option that keeps a server in the foreground, by the name of its process.
     private static let foreground = [
         "apache2": "apache2 -DFOREGROUND", "apachectl": "apachectl -DFOREGROUND", "chronyd": "chronyd -d",
         "cron": "cron -f", "crond": "crond -n", "dnsmasq": "dnsmasq --keep-in-foreground",

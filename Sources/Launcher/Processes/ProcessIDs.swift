@@ -7,14 +7,13 @@ import Glibc
 import SystemIO
 
 enum ProcessIDs {
-    /// Smaller ones are the launcher's only inside a container, where they come again as well.
+    /// The launcher has a smaller pid only inside a container, where pids repeat as well.
     private static let ordinary: pid_t = 300
-    /// What every kernel can count to.
+    /// The pid limit that every kernel supports.
     private static let defaultPIDMax: Int32 = 32_768
 
-    /// Has the next process of this namespace be of the launcher's own number, which no other launch has meanwhile. So
-    /// a pidfile even leads to the launcher from outside, which passes signals on. Where the kernel can't, ids stay
-    /// as they are.
+    /// Gives the next process of this namespace the launcher's own pid, which no other launch has meanwhile. So a pidfile even
+    /// leads to the launcher from outside, which passes signals on. Where the kernel can't, ids stay as they are.
     static func begin(launcher: pid_t) {
         let number = launcher > ordinary ? launcher : .random(in: ordinary..<defaultPIDMax)
         _ = FileBytes.set("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")

@@ -1,4 +1,4 @@
-// What the mesh refused the program, in a line for the person who started it at a terminal, or for its runner's history.
+// Reports the mesh's refusals of the program: to the person who started it at a terminal, or to its runner's history.
 
 import Glibc
 import Identity
@@ -11,7 +11,7 @@ import Workloads
 struct RefusalNotices {
     private let isTerminal = isatty(2) == 1
     private var told: Set<String> = []
-    /// Of programs that draw on the terminal: for the end.
+    /// Lines held until the end, for programs that draw on the terminal.
     private var kept: [String] = []
 
     /// Nil for a launch that no runner keeps.
@@ -23,7 +23,7 @@ struct RefusalNotices {
         history = isKept ? (plan.paths.refusedCallsFile, plan.configuration.workload) : nil
     }
 
-    /// Says each once: at once, or at the end where the program has taken the terminal for itself.
+    /// Reports each refusal once: at once, or at the end where the program has taken the terminal for itself.
     mutating func tell(_ what: String) {
         record(what)
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {
@@ -58,6 +58,6 @@ struct RefusalNotices {
 extension Limits {
     /// Lines about refusals that one launch writes to a terminal.
     package static let refusalNoticesMaximum = 16
-    /// Of the refusals that wait for a runner.
+    /// Bytes of the refusals that wait for a runner.
     static let refusedCallsBytesMaximum = 64 << 10
 }

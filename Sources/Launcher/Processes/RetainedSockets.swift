@@ -1,4 +1,5 @@
-// What outlives a sidecar under its program: the listeners of the program's own calls, and the calls that find none.
+// The sockets that outlive a sidecar while its program runs: the listeners of the program's own calls, and the calls that find
+// none.
 //
 // Theory of operation
 //
@@ -22,7 +23,7 @@ struct RetainedSockets {
     /// Each is a descriptor of the launcher's, and the ones beyond are lost with their sidecar.
     static let socketsMaximum = 256
 
-    /// Whether the next sidecar has to know of it before it opens anything itself.
+    /// False if the next sidecar has to know of retained sockets before it opens anything itself.
     var isEmpty: Bool { sockets.isEmpty && !dials.isHolding && !packets.isHolding }
 
     // MARK: Sockets
@@ -50,12 +51,12 @@ struct RetainedSockets {
 
     // MARK: The sidecar's end
 
-    /// What it was asked for nobody answers any more: whoever connects tries again by itself.
+    /// The dials that the sidecar was holding get no answer now: the connecting side retries by itself.
     func sidecarEnded() {
         for queue in [dials, packets] where queue.isHolding { _ = mesh_forget_dials(queue.socket) }
     }
 
-    /// For a sidecar that knows nothing of it, and couldn't open what is open here.
+    /// Closes everything, for a sidecar that knows nothing of retained sockets and couldn't open their addresses.
     mutating func giveUp() {
         for socket in sockets { close(socket.descriptor) }
         sockets = []

@@ -5,11 +5,11 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-/// What a process needs to become one of those.
+/// The plan for starting such a process.
 struct SidecarChildSpawnPlan {
     /// The executable's path and its arguments.
     let command: [String]
-    /// What it finds as descriptors 3 and following; first its end of its channel to the sidecar.
+    /// The process gets these as descriptors 3 and up; the first is its end of the channel to the sidecar.
     let descriptors: [Int32]
     /// In its environment, as NAME=VALUE.
     let variables: [String]
@@ -31,7 +31,7 @@ struct SidecarChildSpawnPlan {
         // A group of its own: what the terminal sends isn't for it.
         setpgid(0, 0)
         let null = open("/dev/null", O_RDWR)
-        // Numbers out of the way of those that they become.
+        // Moves the descriptors out of the way of their target numbers.
         let sources = ([log] + descriptors).map { fcntl($0, F_DUPFD_CLOEXEC, 16) }
         guard null >= 0, !sources.contains(-1) else { fail("no descriptors: \(errorText(errno))") }
         dup2(null, 0)

@@ -6,11 +6,11 @@ import Workloads
 struct SidecarChildren {
     enum Kind { case stack, scripts, state }
 
-    /// Those that haven't been reaped.
+    /// The children that haven't been reaped.
     private var processes: [(id: pid_t, kind: Kind)] = []
     private var hasReportedLibrary = false
 
-    /// Starts one in place of those of its kind. Where that fails its channel ends, and the sidecar asks again.
+    /// Starts a child, replacing those of its kind. Where that fails its channel ends, and the sidecar asks again.
     mutating func start(_ kind: Kind, _ seed: SidecarChildSpawnPlan, in userNamespace: Int32) {
         end(kind)
         if let process = try? seed.start(in: userNamespace) { processes.append((process, kind)) }

@@ -1,6 +1,5 @@
-// What mesh's own processes find in their environment. Variables are set for the program that is launched: a
-// preloaded library, another clock or a path of libraries among them would change its sidecar as well, and the
-// node, which serves every launch of its user.
+// The environment of mesh's own processes. Variables are set for the program that is launched: a preloaded library, another clock
+// or a path of libraries among them would change its sidecar as well, and the node, which serves every launch of its user.
 
 import Glibc
 import Workloads
@@ -18,14 +17,14 @@ enum OwnEnvironment {
         "HOME", "PATH", "LANG", "TERM", "NO_COLOR", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME",
         "XDG_CACHE_HOME",
     ]
-    /// Names of further ones, separated by commas: for mesh's own libraries in an unusual place, and for tests.
+    /// Names of further variables, separated by commas: for mesh's own libraries in an unusual place, and for tests.
     static let moreName = "MESH_ENVIRONMENT"
 
     private static var more: [String] {
         getenv(moreName).map { String(cString: $0).split(separator: ",").map(String.init) } ?? []
     }
 
-    /// Those further ones, with the variable that names them.
+    /// Those further variables, with the one that names them.
     static var further: [String] {
         ([moreName] + more).compactMap { name in getenv(name).map { "\(name)=\(String(cString: $0))" } }
     }

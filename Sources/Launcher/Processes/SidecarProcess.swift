@@ -4,7 +4,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-/// What a process needs to become a sidecar.
+/// The plan for starting a sidecar.
 struct SidecarSpawnPlan {
     let executable: String
     /// The sidecar's end of the control socket.

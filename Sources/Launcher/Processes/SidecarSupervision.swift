@@ -8,8 +8,8 @@
 //   everything that the first was told, with the same descriptors. The pause doubles from 10 ms to 1 s,
 //   and begins again once a sidecar has served for a while. The launcher never gives up.
 //
-//   The next one may be of another release. It says first what it speaks; one that doesn't is an early one, for which
-//   everything is as it was then.
+//   The next one may be of another release. It first states its protocol level; one that doesn't is of an early release, and is
+//   treated as it was then.
 //
 //   A gateway that hands over lives on beside the next one, until its last client has gone. Callees keep one session for
 //   each instance id, so the next one gets another id. The id's first half, which names the directory, stays.
@@ -26,7 +26,7 @@ struct SidecarSupervision {
     static let pauseMaximum: UInt64 = 1_000_000_000
     /// A sidecar that has served for so long, in nanoseconds, isn't failing at its start.
     static let settled: UInt64 = 5_000_000_000
-    /// In which a sidecar says what it speaks, if it does.
+    /// The time within which a sidecar states its protocol level, if it does.
     static let wordTimeout: UInt64 = 2_000_000_000
 
     /// 0 while none runs.
@@ -36,9 +36,9 @@ struct SidecarSupervision {
     private(set) var isReady = false
     /// When the next one is due, in nanoseconds.
     private var restartAt: UInt64?
-    /// When one that has said nothing is taken for an early one; nil where it needn't be known.
+    /// When a silent sidecar is taken for one of an early release; nil if that doesn't matter.
     private var wordBy: UInt64?
-    /// What the sidecar speaks; 0 until it has said so.
+    /// The sidecar's `LaunchProtocolLevel`; 0 until it has stated it.
     private var speech: UInt64 = 0
     private var kept = RetainedSockets()
 
@@ -120,7 +120,7 @@ struct SidecarSupervision {
         send(.workload(processID: process))
     }
 
-    /// Its end of the socket is closed: it ends, or is ending.
+    /// The sidecar has closed its end of the socket: it has ended, or is ending.
     mutating func hungUp() {
         close(control)
         control = -1
@@ -158,12 +158,12 @@ struct SidecarSupervision {
         children.end(nil)
         isReady = false
         restartAt = now &+ pause
-        // Where none stays the program hears so, instead of waiting for the next.
+        // If no sidecar stays up, the program gets errors instead of waiting for the next.
         if pause == SidecarSupervision.pauseMaximum { kept.giveUp() }
         pause = min(pause * 2, SidecarSupervision.pauseMaximum)
     }
 
-    // MARK: What it does
+    // MARK: Actions
 
     /// When `act` is to be called, in nanoseconds.
     var next: UInt64? { [nextStart, wordBy].compactMap { $0 }.min() }
@@ -197,7 +197,7 @@ struct SidecarSupervision {
         control = own
         Descriptors.makeNonBlocking(control)
         begin()
-        // What it would open itself may be open here.
+        // Sockets that the sidecar would open itself may be open here.
         if kept.isEmpty { introduce() } else { wordBy = now &+ SidecarSupervision.wordTimeout }
     }
 
@@ -287,7 +287,7 @@ struct SidecarSupervision {
         for socket in plan.published { send(.published, [socket]) }
     }
 
-    /// What `mesh reload` has changed since the launch, as the last sidecar left it.
+    /// The config as `mesh reload` has changed it since the launch, saved by the last sidecar.
     private var reloaded: [UInt8]? {
         guard incarnation > 1 else { return nil }
         let file = plan.paths.instanceDirectory(plan.instance) + "/" + MeshPaths.configurationName

@@ -1,4 +1,4 @@
-// Who gets a signal that the launcher received.
+// The routing of signals that the launcher receives.
 //
 // Theory of operation
 //
@@ -14,7 +14,7 @@ package enum SignalRoute: Equatable, Sendable {
     case reap
     /// The whole group has it already.
     case ignore
-    /// It is the program's.
+    /// The signal is for the program.
     case forward
     /// The program has it, unless it left the group; then only the launcher was told.
     case forwardToOutsider

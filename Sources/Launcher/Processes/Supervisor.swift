@@ -46,7 +46,7 @@ final class Supervisor {
     private(set) var docker: DockerSocket?
     private(set) var refusals: RefusalNotices
     private var log: OutputLog?
-    /// Of a workload with several programs, once it runs.
+    /// Set for a workload with several programs, once it runs.
     private var group: ProgramGroup?
 
     private var ports: GatewayPorts
@@ -66,7 +66,7 @@ final class Supervisor {
     private var nodeRequests = 0
     /// Nil once the launch waits for its volumes without a limit.
     private var readyBy: UInt64?
-    /// When what can wait until the program has begun is done, in nanoseconds; nil once it is.
+    /// When the work deferred past the program's start is due, in nanoseconds; nil once it is done.
     private var tidyAt: UInt64?
     /// For a workload that `mesh apply` keeps, once it runs.
     private var runner: RunnerWatch?
@@ -107,7 +107,7 @@ final class Supervisor {
             polled[4].descriptor = notify?.socket ?? -1
             polled[5].descriptor = log?.readers[0] ?? -1
             polled[6].descriptor = log?.readers[1] ?? -1
-            // Whoever asks earlier waits until there is a program.
+            // A client that connects earlier waits until there is a program.
             polled[7].descriptor = isRunning ? directory.orders.listener : -1
             polled[8].descriptor = runner?.process ?? -1
             polled[9].descriptor = isRunning ? ports.channel : -1
@@ -151,7 +151,7 @@ final class Supervisor {
             return
         }
         lease?.act(at: now)
-        // Its own log is the place for what goes wrong meanwhile; the next try comes by itself.
+        // Failures meanwhile belong in the sidecar's own log; the next try comes by itself.
         try? sidecar.act(at: now, launcher: launcher)
         if let due = tidyAt, now >= due { tidy() }
         if let due = leaveBy, now >= due { left() }
@@ -217,7 +217,7 @@ final class Supervisor {
             switch Packet.receive(from: initChannel) {
             case .nothing: return
             case .end:
-                // It ends. Until it is gone, with everything in its namespace, there is nothing to hear.
+                // Init is ending. Until it is gone, with everything in its namespace, there is nothing to hear.
                 close(initChannel)
                 initChannel = -1
             case .packet(let packet): take(InitReport(packet.bytes), from: packet.sender)
@@ -297,7 +297,7 @@ final class Supervisor {
         return exceeded
     }
 
-    /// What the sidecar had to say of refusals until its end; nothing else is done for it any more.
+    /// Takes the refusals that the sidecar reported before its end, and ignores its other messages.
     func takeLastRefusals() {
         while sidecar.control >= 0, case .packet(let packet) = Packet.receive(from: sidecar.control) {
             if case .refused(let what)? = try? SidecarMessage(canonical: packet.bytes) { refusals.tell(what) }
@@ -306,7 +306,7 @@ final class Supervisor {
         refusals.finish()
     }
 
-    /// As at the launch. Of another user's node, root's, only root can start the next.
+    /// Starts the node as at the launch. If the node is root's, only root can start the next.
     private func startNode() {
         var status = stat()
         guard lstat(plan.paths.nodeDirectory, &status) != 0 || status.st_mode & S_IFMT == S_IFDIR else {
@@ -314,7 +314,7 @@ final class Supervisor {
         }
         nodeRequests += 1
         do throws(LaunchFailure) {
-            // One that can't begin says why, and won't another time either.
+            // A node that can't start says why, and would fail again.
             if !isRunning, nodeRequests > Limits.nodeStartsMaximum, let why = NodeStart.lastError(plan.paths)
             {
                 throw LaunchFailure(why, fix: "")
@@ -360,7 +360,7 @@ final class Supervisor {
     private func takeSignals() {
         var signal = mesh_signal()
         while mesh_read_signal(signalDescriptor, &signal) == 0 {
-            // The log has reached a limit of this process's, and not the program its own.
+            // The log has reached this process's file size limit; the signal isn't the program's.
             if signal.number == SIGXFSZ, signal.process == launcher { continue }
             switch SignalRoute(signal: signal.number, code: signal.code) {
             case .reap: reap()
@@ -424,7 +424,7 @@ final class Supervisor {
         if initChannel >= 0 { Packet.send(order.encoded(), to: initChannel) }
     }
 
-    /// Hands those who ask for further programs on to init, which starts them.
+    /// Hands clients that ask for further programs on to init, which starts them.
     private func admitOrders() {
         while let connection = directory.orders.accept() {
             if initChannel >= 0 {
@@ -435,7 +435,7 @@ final class Supervisor {
     }
 
     private func reap() {
-        // What they said at the end is in the sockets by now.
+        // The children's last messages are in the sockets by now.
         takeBuilderReports()
         takeInitReports()
         takeSidecarMessages()

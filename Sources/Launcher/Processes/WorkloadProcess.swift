@@ -40,7 +40,7 @@ struct WorkloadProcess {
         _exit(code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 
-    /// What the launcher couldn't see in an image is looked for here.
+    /// Looks for the executable here if the launcher couldn't see it in the image.
     private var executable: ExecutableImage {
         guard plan.image != nil, plan.executable.file == nil else { return plan.executable }
         let path = WorkloadEnvironment(plan.environment).value("PATH")

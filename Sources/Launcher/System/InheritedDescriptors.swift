@@ -1,4 +1,4 @@
-// What the caller left open above the standard streams: `cat <(…)`, `3<file`, make's jobserver.
+// The descriptors that the caller left open above the standard streams: `cat <(…)`, `3<file`, make's jobserver.
 //
 // Pipes, files and terminals are the program's. All else is closed, since it may lead around the sidecar: a socket,
 // the descriptor of a directory (from which what lies under a mask can be opened), of a network device, of a process.
@@ -9,18 +9,18 @@ import Primitives
 import SystemIO
 
 struct InheritedDescriptors {
-    /// Those that the program gets.
+    /// The descriptors that the program gets.
     private(set) var kept: [Int32] = []
-    /// Those that were closed, and what they were.
+    /// The descriptors that were closed, with their kinds.
     private var closed: [(descriptor: Int32, kind: String)] = []
 
-    /// Looks at all of them. Called before this process opens anything.
+    /// Inspects all open descriptors. Called before this process opens anything.
     static func take() -> InheritedDescriptors {
         var handed = InheritedDescriptors()
         for descriptor in FileBytes.names(in: "/proc/self/fd").compactMap({ Int32($0) }).sorted()
         where descriptor > 2 {
             let flags = fcntl(descriptor, F_GETFD)
-            // The list's own is closed again, and a library's wasn't meant to be handed on.
+            // The listing's own descriptor is closed again, and a library's wasn't meant to be handed on.
             guard flags >= 0, flags & FD_CLOEXEC == 0 else { continue }
             if let kind = wayAround(descriptor) {
                 handed.closed.append((descriptor, kind))
@@ -32,7 +32,7 @@ struct InheritedDescriptors {
         return handed
     }
 
-    /// What it is, where the program can't have it.
+    /// The descriptor's kind, if the program can't have it.
     private static func wayAround(_ descriptor: Int32) -> String? {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { return "a descriptor of no file" }
@@ -49,7 +49,7 @@ struct InheritedDescriptors {
         }
     }
 
-    /// Names those that the program seems to expect. Others are what a careless parent left open.
+    /// Names the closed descriptors that the program seems to expect. A careless parent left the others open.
     func warn(to plan: LaunchPlan) {
         for (descriptor, kind) in closed
         where InheritedDescriptors.isNamed(descriptor, by: plan.command, plan.environment) {

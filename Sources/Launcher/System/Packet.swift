@@ -4,7 +4,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-/// One packet that arrived.
+/// A received packet.
 struct Packet {
     var bytes: [UInt8]
     var descriptors: [Int32]

@@ -1,7 +1,7 @@
 import Glibc
 
 enum StandardStreams {
-    /// The launcher's own word, on standard error.
+    /// Prints a message of the launcher on standard error.
     static func printError(_ text: String) {
         write(Array("mesh-launch: \(text)\n".utf8), to: 2)
     }

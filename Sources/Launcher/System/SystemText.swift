@@ -1,4 +1,4 @@
-// What the system takes as bytes: arguments, variables, names of files. Most are UTF-8, and none has to be.
+// Strings that the system takes as bytes: arguments, variables, names of files. Most are UTF-8, and none has to be.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +16,7 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
         bytes = Array(UnsafeRawBufferPointer(start: pointer, count: strlen(pointer)))
     }
 
-    /// For people, and for those who take text alone: what isn't UTF-8 is replaced.
+    /// For people, and for consumers that take only text: invalid UTF-8 is replaced.
     package var description: String { String(decoding: bytes, as: UTF8.self) }
 
     /// Nil where it isn't UTF-8.
