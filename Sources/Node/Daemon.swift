@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The first launch on a machine waits for the issuer's first certificate. So the sockets are bound
-//   before anything else: who connects early waits in the kernel's queue. Then the issuer is started,
-//   which makes the local domain while this process starts its event loop.
+//   The first launch on a machine waits for the issuer's first certificate. So the sockets are bound before anything else: a
+//   client that connects early waits in the kernel's queue. Then the issuer is started, which makes the local domain while this
+//   process starts its event loop.
 //
 //   Two threads. The first one waits for signals and for the ends of processes (ProcessWatch), starts
 //   the issuer again when it dies, and hands everything else to the event loop, which owns the topic
@@ -69,7 +69,7 @@ enum Daemon {
     ) -> Never {
         var issuer = started
         let reload = {
-            // Whoever asks from here on may have changed the file since, and waits for the next turn.
+            // A client that asks from here on may have changed the file since, and waits for the next turn.
             eventLoop.execute { server.value.beginReload() }
             let configuration = NodeConfigurationFile.load(paths)
             eventLoop.execute { server.value.reload(configuration) }

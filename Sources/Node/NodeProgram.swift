@@ -24,7 +24,7 @@ package enum NodeProgram {
         }
     }
 
-    /// One message to whoever started this process, as long as there is somebody.
+    /// Prints a message for this process's starter, as long as that is there.
     static func printError(_ text: String) { say("mesh-node: \(text)") }
 
     /// A line on standard error, which is the node's log for its issuer.

@@ -14,7 +14,7 @@ import SystemIO
 import Workloads
 
 enum PolicyFiles {
-    /// What an earlier node has left, the one in force first.
+    /// Reads the policies that an earlier node saved, the one in force first.
     static func read(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] { try read(paths.policyFiles) }
 
     static func readReplaced(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
@@ -34,7 +34,7 @@ enum PolicyFiles {
         return policies
     }
 
-    /// Keeps what is held, before anybody is told of it.
+    /// Saves the policies, before anybody is told of them.
     static func keep(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         try Directory.makePrivate(paths.policyDirectory)
         // The others first: after a crash on the way one is there twice, and none is lost.

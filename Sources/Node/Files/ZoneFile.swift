@@ -1,4 +1,4 @@
-// This host's zone by its labels, which its runner tells and the next node has to know before that does again.
+// This host's zone, from its labels. The runner reports it, and the next node has to know it before the runner does so again.
 
 import Logging
 import Primitives

@@ -22,13 +22,13 @@ import Transport
 import Workloads
 
 enum DomainFiles {
-    /// What every process of the user may read of the domain.
+    /// The parts of the domain that every process of the user may read.
     struct Published: Sendable {
         var bundle: TrustBundle
         var discoveryKey: DiscoveryKey
     }
 
-    /// What changes when one of the domain's public files is replaced.
+    /// The metadata that changes when one of the domain's public files is replaced.
     struct Stamp: Hashable, Sendable {
         let inode: UInt
         let seconds: Int
@@ -215,7 +215,7 @@ extension DomainFiles {
     }
 }
 
-// MARK: - Reading, and what is said of what can't be read
+// MARK: - Reading, and its errors
 
 extension DomainFiles {
     /// 32 bytes that only this user can read, or nil where there is no such file.

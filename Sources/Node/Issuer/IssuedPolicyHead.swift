@@ -25,7 +25,7 @@ struct IssuedPolicyHead {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// The head for a certificate that is made now. What can't be read or believed is said, and left out.
+    /// The head for a certificate that is made now. A file that can't be read or verified is logged, and left out.
     mutating func current(of domain: IssuerDomain) throws(FileError) -> PolicyHead {
         let id = domain.bundle.id
         if !hasRead { try readSaved() }

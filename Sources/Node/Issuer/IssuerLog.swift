@@ -1,4 +1,4 @@
-// What the issuer writes to standard error, in the node's log.
+// Copies the issuer's standard error to the node's log.
 
 import Identity
 import Logging

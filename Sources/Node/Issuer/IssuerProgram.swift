@@ -31,7 +31,7 @@ enum IssuerProgram {
             NodeProgram.say("less confined than it should be: can't \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
-        // What a domain lacks is said to whoever asks, and looked for again then.
+        // A problem with the domain is reported to each client that asks, and checked again then.
         let source = DomainSource(paths: paths)
         let server = start(source, watch: watch, on: eventLoop)
         watch.run { event in

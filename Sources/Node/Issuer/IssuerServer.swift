@@ -24,7 +24,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private var head: IssuedPolicyHead
     private var hosts: HostRegistrar
     private var socket: ServerSocket?
-    /// Who has asked and lives: one watch a process, however often it asks.
+    /// The living processes that have asked: one watch for each, however often it asks.
     private var processes: [ProcessWatch.Token: Asker] = [:]
     private var tokens: [Int32: ProcessWatch.Token] = [:]
     private var lastProcess: UInt64 = 0

@@ -1,4 +1,4 @@
-// How the node tells its issuer that the policy on the disk is another.
+// How the node tells its issuer that the policy on the disk has changed.
 //
 // The issuer looks at the file whenever it issues a certificate, which may be half an hour later. Until then
 // an older file could take its place, and nobody would know: so it is told at once.

@@ -10,7 +10,7 @@ struct RightsFile {
     private let path: String
     private var descriptor: Int32 = -1
     private var byteCount = 0
-    /// What the log says already, by process.
+    /// The rights that are in the log already, by process.
     private var known: [Int32: SavedRights] = [:]
 
     /// From this size on, a log that is mostly history is rewritten.
@@ -18,7 +18,7 @@ struct RightsFile {
 
     init(path: String) { self.path = path }
 
-    /// What the former issuer left, or nothing: then it says why.
+    /// The rights that the former issuer saved. If they can't be read, logs why and returns none.
     func read() -> [SavedRights] {
         do {
             guard

@@ -9,7 +9,7 @@ struct UserNamesFile {
     private var stamps: [DomainFiles.Stamp] = []
     private var names = UserNames()
 
-    /// The rules as they are now. Of a file with a mistake no line counts, and the log says why.
+    /// The rules as they are now. A file with a mistake is ignored as a whole, and the log says why.
     mutating func current() -> UserNames {
         let found = [UserNames.path, UserNamesFile.accountsPath].map { DomainFiles.stamp($0) }
         guard found != stamps else { return names }

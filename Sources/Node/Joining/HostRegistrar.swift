@@ -107,7 +107,7 @@ struct HostRegistrar {
             let grant = TrustGrant(
                 bundle: register.bundle(of: proof) ?? domain.bundle, discoveryKey: domain.discoveryKey,
                 issuer: try signer.certificate(host))
-            // Before the answer: who has a certificate is known to the next issuer.
+            // Saved before the answer, so that the next issuer knows every host that has a certificate.
             try save(register, at: now)
             return .admitted(
                 .admitted(grant, by: own, manages: host.mayManage), isLast: register.isUsedUp(proof))
@@ -129,7 +129,7 @@ struct HostRegistrar {
         return .done
     }
 
-    /// Of all hosts that the node has seen, whichever manager let them in.
+    /// The names of all hosts that the node has seen, whichever manager let them in.
     private func knownNames(_ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool) -> [String] {
         guard
             let bytes = try? FileBytes.readPrivate(paths.knownHostsFile, limit: Limits.hostsFileBytesMaximum),
@@ -177,8 +177,8 @@ struct HostRegistrar {
 
     // MARK: This host's own keys
 
-    /// The first host certifies its own at once, as soon as there are other hosts to operate. Another manager asks
-    /// first, since hosts of earlier releases don't know its root.
+    /// The first host certifies its own keys at once, as soon as there are other hosts to operate. Another manager asks first,
+    /// since hosts of earlier releases don't know its root.
     ///
     /// - Parameter isUrgent: a manager doesn't wait for another one.
     private mutating func operating(
@@ -201,7 +201,8 @@ struct HostRegistrar {
         return .done
     }
 
-    /// From half of its life on. A manager that gets no answer renews its own (`IssuerDomain.needsRenewal`).
+    /// Renewal begins at half of the certificate's life. A manager that gets no answer renews its own
+    /// (`IssuerDomain.needsRenewal`).
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, now >= CertificateLifetime(of: certificate).half,
@@ -211,7 +212,7 @@ struct HostRegistrar {
         return .request(request.signed(by: domain.issuerKey))
     }
 
-    /// Whoever brought it: a root of the bundle that is here must have signed it.
+    /// A root of the local bundle must have signed the certificate, whoever brought it.
     private func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
@@ -237,14 +238,14 @@ struct HostRegistrar {
             let bytes = try FileBytes.readPrivate(invitationsPath, limit: Limits.hostsFileBytesMaximum)
             if let bytes { try register.take(invitations: bytes, in: Now.boot, at: now) }
         } catch {
-            // Whoever has a code gets another one; the hosts that are in matter more.
+            // Join tokens can be made again; the hosts that have joined matter more.
             NodeProgram.say(
                 "\(invitationsPath) can't be read, and its join tokens are no longer valid: \(error)")
         }
         return register
     }
 
-    /// A code that was used comes first, so that it isn't good again should the power fail between the two.
+    /// A used join token is saved first, so that it isn't valid again should the power fail between the two writes.
     private func save(_ register: HostRegister, at now: Now) throws(FileError) {
         try save(invitationsOf: register, at: now)
         try FileBytes.replace(path, with: register.encoded())

@@ -1,5 +1,5 @@
-// What a manager's root signs for hosts. It renews a host that another manager let in by the certificate which that host
-// shows, with the same name and the same rights, so that no register is lost with a manager.
+// Signs hosts' certificates with a manager's root. It renews a host that another manager let in by the certificate which that
+// host shows, with the same name and the same rights, so that no register is lost with a manager.
 
 import Identity
 import Primitives

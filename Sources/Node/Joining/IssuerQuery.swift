@@ -1,4 +1,4 @@
-// One question of the node's to its issuer about hosts, and the answer.
+// A request about hosts from the node to its issuer, and the answer.
 
 import NIOCore
 import Primitives

@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   `mesh invite` tells this process the invitation's secret, and the issuer its proof and what it is for. A guest
-//   that knows the secret gets a session, hands in its request, and gets the issuer's answer. A secret is on the disk
-//   while somebody may still come by it, so that the code is good for its time whatever becomes of this process.
-//   After that it stays in memory for an hour: a late guest is told so.
+//   `mesh invite` tells this process the invitation's secret, and the issuer its proof and what it is for. A guest that knows the
+//   secret gets a session, hands in its request, and gets the issuer's answer. A secret is on the disk while somebody may still
+//   come by it, so that the join token is good for its time whatever becomes of this process. After that it stays in memory for
+//   an hour: a late guest is told so.
 
 import Glibc
 import Identity
@@ -31,7 +31,7 @@ final class JoinServer {
     private let issuerSocket: String
     private let logger: Logger
     private let eventLoop: any EventLoop
-    /// Until the next secret goes from the disk.
+    /// Fires when the next secret is to be removed from the disk.
     private var timer: Scheduled<Void>?
 
     init(_ paths: MeshPaths, logger: Logger, on eventLoop: any EventLoop) {
@@ -55,7 +55,7 @@ final class JoinServer {
         logger.info("a host may join by an invitation, for \(duration.milliseconds / 1000) s")
     }
 
-    /// Nobody else may come by it.
+    /// No other host may join with this secret.
     fileprivate func useUp(_ secret: InvitationSecret) {
         invitations[secret.place]?.isUsedUp = true
         tidy()
@@ -117,7 +117,7 @@ final class JoinServer {
     }
 }
 
-/// One guest's connection.
+/// The connection of a joining host.
 private final class JoinConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

@@ -69,7 +69,7 @@ struct OperatingKeys {
         return nil
     }
 
-    /// Whoever brought it: it must be for a key that is here, and by a root of the bundle.
+    /// The certificate must be for a local key, and signed by a root of the bundle, whoever brought it.
     func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
         let isNew = try OperatingKeys.key(location.key)?.publicKey != next.signingKey
@@ -86,7 +86,7 @@ struct OperatingKeys {
         try FileBytes.replace(location.certificate, with: next.encoded)
     }
 
-    /// Key ids of those that are certified now: an operator's first, then the policy's. Copies of another host's aren't here.
+    /// The ids of the keys that are certified now: an operator's first, then the policy's. Copies of another host's aren't here.
     ///
     /// - Parameter issuer: the key id of this host's.
     func keyIDs(on issuer: [UInt8]?, at now: WallTime) -> [[UInt8]] {

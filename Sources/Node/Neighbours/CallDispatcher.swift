@@ -1,4 +1,4 @@
-// One port a host: connections to sidecars come to the node's port, too, and are handed over.
+// A host needs only one port: connections to sidecars come to the node's port, too, and are handed over.
 //
 // Theory of operation
 //
@@ -40,7 +40,7 @@ final class CallDispatcher: ServerConnectionDelegate {
     private let changed: () -> Void
     private var socket: ServerSocket?
 
-    /// - Parameter changed: other first flights are right from now on.
+    /// - Parameter changed: called when the set of valid first flights changes.
     init(on eventLoop: any EventLoop, changed: @escaping () -> Void) {
         self.eventLoop = eventLoop
         self.changed = changed
@@ -75,7 +75,7 @@ final class CallDispatcher: ServerConnectionDelegate {
         return RelayedCallee(topic: topic, tagKey: tagKey, instance: instance)
     }
 
-    /// All that answer here, for a relay.
+    /// All callees on this host, for a relay.
     var relayed: [RelayedCallee] {
         callees.values.flatMap(\.keys).map {
             RelayedCallee(topic: $0.topic, tagKey: $0.tagKey, instance: $0.instance)

@@ -79,7 +79,7 @@ final class HostCredential {
         timer = eventLoop.assumeIsolated().scheduleTask(in: duration) { self.renew() }
     }
 
-    /// The one that this host's issuer may name.
+    /// The host name that this host's issuer may name.
     private func hostName() -> String? {
         let bytes = try? FileBytes.readPrivate(
             paths.issuerCertificateFile, limit: Limits.certificateBytesMaximum)

@@ -17,13 +17,13 @@ final class HostPresence {
     private let announceOnLAN: () -> Void
     private let looked: () -> Void
     private let operatingKeyIDs: () -> [[UInt8]]
-    /// Of the keys by which this host may operate the domain, as it was said last.
+    /// The ids of the keys by which this host may operate the domain, as last announced.
     private var keyIDs: [[UInt8]] = []
     private var credential: Credential?
     private var sequence: UInt64 = 0
     private var announced: MonotonicTime?
     private var timer: Scheduled<Void>?
-    /// What this host's sidecars listen to.
+    /// The topics that this host's sidecars listen to.
     private var topics = HostTopics()
     /// Hosts that it misses, as `KnownHost.missedKey` has them.
     private var missed: [UInt8] = []
@@ -90,7 +90,7 @@ final class HostPresence {
             return
         }
         announced = now
-        // By now all have heard of those.
+        // By now all hosts have heard of the missed ones.
         missed = []
         announce()
         if !endpoints.isEmpty { announceOnLAN() }
@@ -107,7 +107,7 @@ final class HostPresence {
         announceSoon()
     }
 
-    /// Where there is something new all the time, the last word counts.
+    /// Coalesces frequent changes: only the latest state is announced.
     private func announceSoon() {
         guard topicTimer == nil else { return }
         if topicWords.take(at: MonotonicTime.current()) { return announce() }

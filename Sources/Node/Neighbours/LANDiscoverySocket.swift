@@ -154,6 +154,6 @@ private final class LANDiscoveryReader: ChannelInboundHandler {
         heard(Array(unwrapInboundIn(data).data.readableBytesView))
     }
 
-    /// What can't be read is another's.
+    /// Errors are ignored: an unreadable datagram is somebody else's.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {}
 }

@@ -1,4 +1,4 @@
-// One connection to the node of another host: a channel around a NodeSession.
+// A connection to the node of another host: a channel around a NodeSession.
 
 import Glibc
 import Identity
@@ -23,7 +23,7 @@ final class NeighbourLink: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     let neighbour: TopicTable.Neighbour
-    /// The seed that was dialled; nil for who connected.
+    /// The seed that was dialled; nil for an inbound connection.
     let seed: String?
     private(set) var session: NodeSession
     private weak var delegate: (any NeighbourLinkDelegate)?
@@ -36,7 +36,7 @@ final class NeighbourLink: ChannelInboundHandler {
     private(set) var wasEstablished = false
     private var hasHeardClock = false
     private var tellsClockAt = MonotonicTime.current() + Limits.pingDuration
-    /// About managers, as the neighbour has told them.
+    /// Statements about managers that the neighbour has sent.
     var statements: [[UInt8]] = []
 
     init(
@@ -49,7 +49,7 @@ final class NeighbourLink: ChannelInboundHandler {
         self.delegate = delegate
     }
 
-    /// Who it is, for the log.
+    /// The neighbour's description, for the log.
     var name: String {
         let address = context?.channel.remoteAddress.flatMap { Endpoint($0) }.map { "\($0)" } ?? "nowhere"
         let identity = session.peer?.identity.map { "\($0)" }
@@ -58,7 +58,7 @@ final class NeighbourLink: ChannelInboundHandler {
 
     var isConnected: Bool { context != nil }
 
-    /// Of the host at the other end, once it has proved it.
+    /// The name of the host at the other end, once it has proved it.
     var hostName: String? {
         if case .host(let name)? = session.peer?.subject { name } else { nil }
     }
@@ -111,19 +111,19 @@ final class NeighbourLink: ChannelInboundHandler {
         }
     }
 
-    /// What a neighbour doesn't read in time is told again when it connects again.
+    /// A neighbour that doesn't read in time gets the data again when it reconnects.
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard !context.channel.isWritable else { return }
         close("the other node doesn't read")
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // Whose first flight isn't right is closed with it unread, which resets the connection.
+        // A node closes a connection with a wrong first flight unread, which resets it.
         let isRefused = !wasEstablished && (error as? IOError)?.errnoCode == ECONNRESET
         close(isRefused ? othersReason : "\(error)")
     }
 
-    /// Of the handshake, which a wrong clock may have ended.
+    /// Reports the peer's clock from the handshake, which a wrong clock may have ended.
     private func tellClock() {
         guard !hasHeardClock, let (host, time) = session.peerClock else { return }
         hasHeardClock = true
@@ -160,7 +160,7 @@ final class NeighbourLink: ChannelInboundHandler {
         setTimer()
     }
 
-    /// One timer; a deadline that has moved away is found out when it fires.
+    /// Uses a single timer; a deadline that has moved away is found out when it fires.
     private func setTimer() {
         guard timer == nil, let context, let deadline = session.nextDeadline else { return }
         let duration = deadline - MonotonicTime.current()

@@ -1,5 +1,5 @@
-// What nodes do for each other besides carrying announcements: they find each other again, try each other's ports,
-// and carry renewals of issuers to the managers.
+// Nodes' services to each other besides carrying announcements: they find each other again, try each other's ports, and carry
+// renewals of issuers to the managers.
 
 import Glibc
 import Identity
@@ -23,7 +23,7 @@ extension Neighbours {
         relays.hear(unlinkedHosts.isEmpty ? [] : delegate.furtherCallees)
     }
 
-    /// It has sent what no honest node sends.
+    /// Replaces a neighbour that has sent data which no honest node sends.
     func replace(_ neighbour: TopicTable.Neighbour, because fault: String) {
         guard let link = links[neighbour] else { return }
         replacements += 1
@@ -32,7 +32,7 @@ extension Neighbours {
         perform(neighbourhood.avoid(neighbour, because: fault, at: MonotonicTime.current()))
     }
 
-    /// Nobody is a neighbour whom the policy has removed. Those that are get the time to hear of it.
+    /// Disconnects neighbours that the policy has removed, after giving them time to hear of it.
     func part(from revoked: Set<[UInt8]>) {
         for link in links.values where link.isOf(revoked) {
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
@@ -43,7 +43,7 @@ extension Neighbours {
 
     // MARK: Trying ports
 
-    /// Whether it is there, though no longer connected.
+    /// Checks whether a host is still there, though no longer connected.
     func seek(_ host: String, at endpoints: [Endpoint]) {
         guard let target = endpoints.first?.socketAddress else {
             return delegate.handleNeighbour(.hostIsSilent(host))
@@ -117,7 +117,7 @@ extension Neighbours {
                 self.logger.warning("this host's issuer isn't renewed: \(reason)")
             } else {
                 done()
-                // One is asked for after the other.
+                // The certificates are requested one after the other.
                 let kind = (try? Certificate(canonical: certificate))?.kind
                 if kind == .placement || kind == .policy { self.renewCertificates() }
             }

@@ -9,7 +9,7 @@ import Transport
 import Workloads
 
 extension Neighbours {
-    /// Neighbours hear of this host by their connections, and who isn't one by this.
+    /// Neighbours hear of this host by their connections, and other hosts by this announcement.
     func announceOnLAN() {
         guard let lanAnnouncement, let key = discoveryKey, let socket = openDiscoverySocket() else { return }
         socket.send(

@@ -22,7 +22,7 @@ extension Neighbours {
             tellManagers(of: bundle, to: link)
             link.send(.trust(sequence: bundle.sequence))
             guard let issuer = link.session.peerIssuer, bundle.root(of: issuer) == nil else { continue }
-            // It gets the time to hear of it.
+            // The neighbour gets time to hear of the removal.
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
                 link.close("the root that certified this host was removed")
             }
@@ -42,7 +42,7 @@ extension Neighbours {
         learnSoon()
     }
 
-    /// One question to the issuer at a time, about all that has come until then.
+    /// Sends the issuer one request at a time, with all statements that have come until then.
     func learnSoon() {
         guard !learning.isDue else { return }
         learning.isDue = true
@@ -108,7 +108,7 @@ struct ManagerLearning {
     let since = MonotonicTime.current()
     var isDue = false
     var isAsking = false
-    /// From connections that have ended, and handshakes that have failed.
+    /// Statements from connections that have ended, and handshakes that have failed.
     var ofOutsiders: [[UInt8]] = []
     var timer: Scheduled<Void>?
 }

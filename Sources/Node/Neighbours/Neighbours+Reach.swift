@@ -17,18 +17,18 @@ import Primitives
 import SidecarProtocol
 import Transport
 
-/// What neighbours have said about the way to this host.
+/// Neighbours' reports of whether this host is reachable.
 struct HostReach {
     /// Whether each could connect to this host's port.
     private(set) var probes: [TopicTable.Neighbour: Bool] = [:]
     private(set) var willing: Set<TopicTable.Neighbour> = []
-    /// Where one sees this host, other than at an address of its own.
+    /// Where a neighbour sees this host, other than at an address of its own.
     var seenAt: Endpoint?
     var relays: [Endpoint] = []
     /// Neighbours that pass on what this host's sidecars can't reach themselves.
     var detours: [Endpoint] = []
 
-    /// Nil before anybody has tried. One for whom it is closed stands for all those outside of a local network.
+    /// Nil before anybody has tried. A neighbour that can't connect stands for all those outside of a local network.
     var isReachable: Bool? { probes.isEmpty ? nil : !probes.values.contains(false) }
 
     mutating func probed(by neighbour: TopicTable.Neighbour, isReached: Bool) {
@@ -115,7 +115,7 @@ extension Neighbours {
         relays.fetch(callee, at: endpoint, by: number.flight(of: domain, discoveryKey))
     }
 
-    /// Relays are two, so that one may end. Public ones first: those of the own network are of no use to others.
+    /// Chooses two relays, so that one may end. Public ones first: those of the own network are of no use to others.
     func chooseRelays() {
         var endpoints: [Endpoint] = []
         let willing = reach.willing.sorted { $0.number < $1.number }.compactMap { endpoint(of: $0) }

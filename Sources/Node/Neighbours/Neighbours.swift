@@ -36,7 +36,7 @@ protocol NeighboursDelegate: AnyObject {
     var revokedKeyIDs: Set<[UInt8]> { get }
     /// All that were seen, as they are now.
     var hosts: [KnownHost] { get }
-    /// What runs on hosts that only neighbours reach.
+    /// The callees on hosts that only neighbours reach.
     var furtherCallees: [RelayedCallee] { get }
     /// Whether the policy in force has removed the host of this link.
     func isRemoved(_ link: NeighbourLink) -> Bool
@@ -66,7 +66,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var asked: [Int: IssuerQuery] = [:]
     var questions = 0
     var learning = ManagerLearning()
-    /// What this host says on the local network.
+    /// The socket for this host's announcements on the local network.
     var discoverySocket: LANDiscoverySocket?
     var lanAnnouncement: LANAnnouncement?
     var discoveryProblem = ""
@@ -183,7 +183,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             case .part(let neighbour, let reason): links[neighbour]?.close(reason)
             case .announceOnLAN: announceOnLAN()
             case .tell(let seed, let problem):
-                // Anybody may have left one on the internet.
+                // Anybody may have left an address in the DHT.
                 let isFound =
                     internet?.hasFound(seed) == true && !configuration.seeds.contains(seed)
                 logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); it is tried again")
@@ -213,7 +213,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         links[neighbour]?.send(message)
     }
 
-    /// The trust bundle or this host's issuer is another. After a rotation everybody proves themselves again, and tells
+    /// The trust bundle or this host's issuer has changed. After a rotation everybody proves themselves again, and tells
     /// everything again.
     func follow(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
@@ -251,7 +251,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     var isListening: Bool { !listeners.isEmpty }
 
-    /// What a first flight must show.
+    /// The keys against which first flights are checked.
     private var keys: FirstFlightKeys {
         var keys = FirstFlightKeys()
         if let own = credential.current {
@@ -384,7 +384,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 at: MonotonicTime.current()))
         if let seed = link.seed { internet?.met(seed) }
         delegate.handleNeighbour(.neighbourCame(link.neighbour, host: link.hostName))
-        // Who has connected needn't try.
+        // A neighbour that has connected to this host needn't probe it.
         if link.seed == nil { reach.probed(by: link.neighbour, isReached: true) }
         tell(link, isLinked: true)
         askForProbe(link)

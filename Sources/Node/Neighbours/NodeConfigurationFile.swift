@@ -13,7 +13,7 @@ enum NodeConfigurationFile {
         /// There is no file: this host's node meets nobody.
         case absent
         case read(NodeConfiguration)
-        /// What is wrong, in the compiler's words, with file and line.
+        /// The compiler's error message, with file and line.
         case invalid(String)
     }
 
@@ -53,7 +53,7 @@ enum NodeConfigurationFile {
         var error: [UInt8]
     }
 
-    /// What it writes is far less than a pipe holds, so that the two can be read one after the other.
+    /// The child writes far less than a pipe holds, so its two streams can be read one after the other.
     private static func run(_ words: [String]) -> Child? {
         var (output, error): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
         guard pipe(&output) == 0 else { return nil }

@@ -19,10 +19,10 @@ protocol NodeListenerDelegate: AnyObject {
 }
 
 final class NodeListener {
-    /// As it is bound.
+    /// The bound endpoint.
     let endpoint: Endpoint
     private let acceptor: PeerAcceptor
-    /// Itself, until it is closed.
+    /// This listener, until it is closed.
     private let owner: NIOLoopBoundBox<NodeListener?>
     private weak var delegate: (any NodeListenerDelegate)?
 
@@ -50,7 +50,7 @@ final class NodeListener {
         owner.value = self
     }
 
-    /// Takes the connections of those who know one of these.
+    /// Accepts connections of peers that know one of these keys.
     func use(_ keys: FirstFlightKeys) throws(SystemError) { try acceptor.use(keys) }
 
     private func take(_ socket: Int32) {
@@ -61,7 +61,7 @@ final class NodeListener {
         delegate.accept(socket, flight)
     }
 
-    /// Who is connected stays so.
+    /// Established connections stay open.
     func close() {
         owner.value = nil
         acceptor.close()
@@ -76,7 +76,7 @@ private final class RefusalGate: @unchecked Sendable {
     private var last: MonotonicTime?
     private var unsaid = 0
 
-    /// Nil for who has said nothing, and for more than one a second.
+    /// Nil for a peer that has sent nothing, and for more than one a second.
     func describe(_ socket: Int32) -> String? {
         var byte: UInt8 = 0
         guard recv(socket, &byte, 1, Int32(MSG_PEEK)) > 0 else { return nil }

@@ -1,4 +1,4 @@
-// What node and issuer keep once they are set up, and before they hear from anybody.
+// The capabilities and system calls that node and issuer keep once they are set up, and before they hear from anybody.
 
 import CLinuxShims
 import Glibc
@@ -20,7 +20,7 @@ extension Confinement {
     private static let issuerCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_TRACE) | 1 << UInt64(MESH_CAN_READ_ALL)
 
-    /// The issuer's, which a child can't have more of than its parent.
+    /// Includes the issuer's capabilities, since a child can't have more than its parent.
     private static let nodeCapabilities = issuerCapabilities | 1 << UInt64(MESH_CAN_BIND_LOW_PORTS)
 
     package static func enterAsNode() -> [SystemError] { enter(keeping: nodeCapabilities, nodeCalls) }

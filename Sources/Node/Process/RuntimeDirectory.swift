@@ -5,7 +5,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// What makes this process the one node of its user: it holds the lock as long as it lives.
+/// The directory whose lock makes this process its user's only node. The process holds the lock as long as it lives.
 struct RuntimeDirectory {
     let paths: MeshPaths
     /// Root's node also serves the sidecars of other users; who they are, the kernel says.
@@ -23,7 +23,7 @@ struct RuntimeDirectory {
     /// that is waited for, so that whoever started this one finds a node.
     static func claim(_ paths: MeshPaths) throws(FileError) -> Outcome {
         let directory = RuntimeDirectory(paths: paths)
-        // Of a shared node's only the directory in it is its own.
+        // A shared node owns only its subdirectory of the runtime directory.
         if !directory.isShared {
             try Directory.makePrivate(paths.runtime, mode: directory.isSystem ? 0o755 : 0o700)
         }

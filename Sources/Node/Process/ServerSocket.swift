@@ -9,7 +9,7 @@ import Primitives
 import SystemIO
 import Transport
 
-/// Who connected, as the kernel says.
+/// The process that connected, as the kernel reports it.
 struct PeerProcess: Hashable, Sendable {
     let userID: UInt32
     let processID: Int32
@@ -35,7 +35,7 @@ enum WatchProblem: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// One accepted connection. All on the server's event loop.
+/// An accepted connection. All on the server's event loop.
 final class ServerConnection {
     let number: UInt64
     let peer: PeerProcess
@@ -77,7 +77,7 @@ final class ServerConnection {
     }
 }
 
-/// What a server does with its connections; called on its event loop.
+/// Handles a server's connections; called on its event loop.
 protocol ServerConnectionDelegate: AnyObject {
     func connected(_ connection: ServerConnection)
     func received(_ frame: [UInt8], from connection: ServerConnection)

@@ -1,4 +1,4 @@
-// Spans of time that tests shorten by variables of the environment.
+// Durations that tests shorten by environment variables.
 
 import Glibc
 import Identity

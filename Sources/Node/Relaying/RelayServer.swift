@@ -6,9 +6,9 @@
 //      ▲                          ▲                                                   │
 //      └──── sealed bytes ────▶ Splicer ◀──── a connection with that number ──────────┘
 //
-//   A host whose port others can't reach leaves here by which first flights are meant for its sidecars. One that comes
-//   waits, unread, until the callee connects with the number that it was told. From then on this process only moves
-//   bytes: the handshake, and all that follows, is between the two.
+//   A host whose port others can't reach tells this one how to recognize first flights for its sidecars. Such a call waits,
+//   unread, until the callee connects with the number that it was told. From then on this process only moves bytes: the
+//   handshake, and all that follows, is between the two.
 //
 //   Where this host doesn't reach the callee's either, its neighbours are told of the call. One that does comes for it, as the
 //   callee would, and passes it on. No call goes through more than two.
@@ -32,7 +32,7 @@ final class RelayServer {
     }
 
     private var callees: [TopicTable.Neighbour: [RelayedCallee]] = [:]
-    /// Of hosts that only neighbours may reach.
+    /// Callees on hosts that only neighbours may reach.
     private var further: [RelayedCallee] = []
     /// Calls that this host is on its way to fetch.
     private var fetching = 0
@@ -47,7 +47,7 @@ final class RelayServer {
 
     /// - Parameters:
     ///   - capacity: calls that wait, or go on, at once.
-    ///   - changed: other first flights are right from now on.
+    ///   - changed: called when the set of valid first flights changes.
     ///   - tell: says something to a neighbour.
     init(
         logger: Logger, capacity: Int = Limits.relayedCallsMaximum, on eventLoop: any EventLoop,
@@ -68,7 +68,7 @@ final class RelayServer {
         self.relaying = relaying
         if case .limited(let rate) = relaying { splicer?.limit(to: rate) } else { splicer?.limit(to: nil) }
         guard (was == .off) != (relaying == .off) else { return }
-        // Those that are open go on.
+        // Open calls go on.
         for neighbour in callees.keys { tell(.relays(relaying != .off), neighbour) }
         changed()
     }
@@ -117,7 +117,7 @@ final class RelayServer {
         hold(socket, for: callee, tell: Array(callees.keys))
     }
 
-    /// Until the callee comes, or somebody who passes it on.
+    /// Holds a call until its callee connects, or a host that passes it on.
     private func hold(_ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]) {
         guard waiting.count + count < capacity, let number = CallNumber(HostCredential.random(16)) else {
             logger.notice("a call isn't relayed: \(capacity) are already")
@@ -190,9 +190,9 @@ final class RelayServer {
 }
 
 extension Limits {
-    /// Calls between other hosts that one passes on at once. Each is a session, which carries many flows.
+    /// Calls between other hosts that a host relays at once. Each is a session, which carries many flows.
     static let relayedCallsMaximum = 1_024
-    /// Those that one fetches at the same time, each by a thread.
+    /// Calls that a host fetches at the same time, each by a thread.
     static let fetchedCallsMaximum = 32
     /// Keys of one neighbour's sidecars; the newest stay.
     static let relayedCalleesMaximum = 2_048

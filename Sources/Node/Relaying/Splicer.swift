@@ -70,7 +70,7 @@ final class Splicer: @unchecked Sendable {
     }
 }
 
-/// What the thread has for itself.
+/// The thread's private state.
 private struct SplicerLoop {
     private final class Direction {
         let from: Int32
@@ -103,23 +103,23 @@ private struct SplicerLoop {
     /// Pairs that had more to move when their turn was over.
     private var ready: [Int32] = []
     private var events = [mesh_readiness](repeating: mesh_readiness(), count: 64)
-    /// Of all, since `filledAt`; may be less than nothing.
+    /// The rate allowance of all calls, since `filledAt`; may be negative.
     private var allowance: Int64 = 0
     private var filledAt = MonotonicTime.current()
     var rate: UInt64?
-    /// What was moved in the last turn, and lately.
+    /// Bytes moved in the last turn, and lately.
     private var moved = 0
     private var lately = 0
     private var latelySince = MonotonicTime.current()
 
     static let readable: UInt32 = 1
-    /// Both ways, the peer's half-close, and each change once.
+    /// EPOLLIN, EPOLLOUT, EPOLLRDHUP and EPOLLET.
     private static let all: UInt32 = 1 | 4 | 0x2000 | 1 << 31
     private static let pipeBytes = 256 << 10
-    /// What one direction moves in its turn.
+    /// Bytes that one direction moves in its turn.
     private static let turnBytes = 1 << 20
     private static let pipesKept = 32
-    /// In 10 ms, by which something streams.
+    /// So many bytes in 10 ms count as streaming.
     private static let streamBytes = 32 << 10
     /// Less is a small piece.
     private static let pieceBytes = 48 << 10

@@ -23,7 +23,7 @@ import Workloads
 
 /// On one event loop.
 final class InternetSearch {
-    /// What is true at the moment when a search begins.
+    /// The facts at the moment when a search begins.
     struct Facts {
         var key: DiscoveryKey
         /// Nil where other hosts can't connect to this one.
@@ -35,16 +35,16 @@ final class InternetSearch {
     private let eventLoop: any EventLoop
     private let logger: Logger
     private let facts: () -> Facts?
-    /// The wanted places are others.
+    /// Called when the wanted endpoints change.
     private let changed: () -> Void
     private var bootstrap: [String]
     private var process: RendezvousProcess?
     private var plan = SearchPlan(at: MonotonicTime.current())
     private var isMissing = false
-    /// Of the search that is under way.
+    /// The open lookups of the current search.
     private var open: [DHTKey: Bool] = [:]
     private var outcome = DHTNode.Outcome()
-    /// Nodes of the table by which a process that is started again begins.
+    /// DHT nodes from which a restarted process begins.
     private var known: [DHTEndpoint]
     private let file: TableNodesFile
     private var met: Set<String> = []
@@ -88,7 +88,7 @@ final class InternetSearch {
         schedule()
     }
 
-    /// This host's addresses are others.
+    /// Called when this host's addresses have changed.
     func hasten() {
         plan.hasten(at: MonotonicTime.current())
         schedule()

@@ -1,5 +1,5 @@
-// What the process for the DHT may do once it hears from outsiders: it can neither open a file or socket, nor
-// start a thread or program.
+// The confinement of the DHT's process once it hears from outsiders: it can neither open a file or socket, nor start a thread or
+// program.
 
 import CLinuxShims
 import Glibc

@@ -11,7 +11,7 @@ import Transport
 struct RendezvousLoop {
     private let sockets: [(descriptor: Int32, isIPv4: Bool)]
     private var worker: RendezvousWorker
-    /// Of the channel: an order that isn't whole yet.
+    /// Bytes of an incomplete order from the channel.
     private var pending: [UInt8] = []
     private var buffer = [UInt8](repeating: 0, count: 16 << 10)
 

@@ -13,7 +13,7 @@ import Transport
 final class RendezvousProcess {
     /// Where the process finds the channel; its UDP sockets follow.
     static let channel: Int32 = NodePart.firstDescriptor
-    /// The longest message names 64 places.
+    /// The longest message names 64 endpoints.
     static let frameBytesMaximum = 4_096
 
     private let eventLoop: any EventLoop
@@ -88,7 +88,7 @@ final class RendezvousProcess {
             }
     }
 
-    /// It isn't ended by force, which this process has no right to: without a channel it ends by itself.
+    /// The child isn't killed, which this process has no right to do: without a channel it ends by itself.
     private func wait(for processID: pid_t) {
         connection = nil
         if let status = ChildProcess.reapIfEnded(processID) {

@@ -25,7 +25,7 @@ enum RendezvousProgram {
             NodeProgram.printError("\(error)")
             return NodeProgram.failure
         }
-        // Before the list holds: the runtime loads what it needs when it is first used.
+        // Before the filter of system calls applies: the runtime loads what it needs when it is first used.
         var numbers = SystemRandomNumberGenerator()
         var loop = RendezvousLoop(sockets, using: &numbers)
         for failure in Confinement.enterAsRendezvous() {

@@ -1,5 +1,5 @@
-// Nodes of the hash table that have answered: by them the first search after this node's start begins, and so needs none of
-// those that `bootstrap` names.
+// DHT nodes that have answered. The first search after this node's start begins with them, and so needs none of those that
+// `bootstrap` names.
 
 import Logging
 import Primitives
@@ -27,7 +27,7 @@ struct TableNodesFile {
         }
     }
 
-    /// Its loss costs the next search a moment.
+    /// Losing the file costs the next search only a moment.
     func keep(_ endpoints: [DHTEndpoint], of bootstrap: [String]) {
         let bytes = CBOR.array([
             .unsigned(Self.schema), .texts(bootstrap), endpoints.item,

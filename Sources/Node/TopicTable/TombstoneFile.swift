@@ -14,7 +14,7 @@ struct TombstoneFile {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// What an earlier node has left; nil where there is none.
+    /// The file that an earlier node has left; nil if there is none.
     func read() throws(FileError) -> [UInt8]? {
         try Directory.makePrivate(paths.tombstonesDirectory)
         return try FileBytes.readPrivate(paths.nodeMemoryFile, limit: Limits.nodeMemoryBytesMaximum)

@@ -131,7 +131,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         waitingForReload = []
     }
 
-    /// With the config file, or with what it asks for; as it fits a message's text.
+    /// The problem with the config file, or with applying it; shortened to fit a message.
     private var problem: String {
         let problem = configurationProblem.isEmpty ? neighbours?.problem ?? "" : configurationProblem
         return String(problem.prefix(Limits.logLineBytesMaximum / 4))
@@ -340,7 +340,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             if !isWhole { logger.notice("the end of \(directory.paths.nodeMemoryFile) can't be read") }
             handle(.saved(memories))
         } catch {
-            // Its loss revives at most what a time to live will end.
+            // Losing the file revives at most entries that their time to live will end.
             logger.error("\(directory.paths.nodeMemoryFile) is left out: \(error)")
         }
     }
@@ -352,7 +352,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             for bytes in try PolicyFiles.read(directory.paths) { handle(.savedPolicy(bytes)) }
             for bytes in try PolicyFiles.readReplaced(directory.paths) { table.recall(replacedPolicy: bytes) }
         } catch {
-            // Sidecars whose certificates name it let nothing pass; a neighbour may tell of it again.
+            // Sidecars whose certificates name the policy let nothing pass; a neighbour may tell of it again.
             logger.error("\(error)")
         }
     }
@@ -368,7 +368,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         } catch { logger.error("\(error)") }
     }
 
-    /// Its loss is made good by the next connection.
+    /// If the file is lost, the next connection makes up for it.
     private func persist(hosts bytes: [UInt8]) {
         let path = directory.paths.knownHostsFile
         do throws(FileError) {
@@ -379,7 +379,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     private func persistPolicies() {
-        // As it was read, it is there.
+        // A policy that was just read is on the disk already.
         if isRestoringPolicy { return }
         let isRetry = policyRetry != nil
         policyRetry?.cancel()
