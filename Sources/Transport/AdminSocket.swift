@@ -96,7 +96,7 @@ package final class AdminSocket {
     }
 }
 
-/// What the connections of one socket share.
+/// The state that the connections of one socket share.
 private final class AdminState {
     let respond: AdminSocket.PatientResponder
     private var connectionCount = 0
@@ -144,7 +144,7 @@ private final class AdminHandler: ChannelInboundHandler, RemovableChannelHandler
             restartIdleTimer(context)
             guard let head else { return }
             self.head = nil
-            // Whoever asked may be gone by then: a write to a closed channel is nobody's loss.
+            // The client may be gone by then: a write to a closed channel does no harm.
             let (channel, context) = (context.channel, context)
             answer(head) { [self] response in
                 guard channel.isActive else { return }

@@ -1,4 +1,4 @@
-// One HTTP/1.1 request to a service of the host's network, and its answer.
+// A single HTTP/1.1 request to a service of the host's network, and its answer.
 
 import NIOCore
 import NIOHTTP1

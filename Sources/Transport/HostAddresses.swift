@@ -5,7 +5,7 @@ import Workloads
 
 /// Where this host can be reached from others.
 package enum HostAddresses {
-    /// Of all its devices: neither loopback nor link-local, nor the mesh's own. Those of bridges, which lead to
+    /// The addresses of all devices: neither loopback nor link-local, nor the mesh's own. Those of bridges, which lead to
     /// containers mostly, come last.
     ///
     /// - Parameter isDual: also IPv6.

@@ -3,7 +3,7 @@
 import CLinuxShims
 import NIOCore
 
-/// Gives it back soon after the last burst. All on one event loop.
+/// Gives that memory back soon after the last burst. All on one event loop.
 package final class IdleMemory {
     private static let pause = TimeAmount.seconds(1)
 

@@ -9,7 +9,7 @@ package enum IssuerClientError: Error, Equatable, Sendable, CustomStringConverti
     case refused(String)
     /// No answer came in time; the last thing that went wrong.
     case unanswered(String)
-    /// What came isn't an answer to this request.
+    /// The reply isn't an answer to this request.
     case malformed(String)
 
     package var description: String {
@@ -60,7 +60,7 @@ package final class IssuerClient {
     }
 }
 
-/// One request, and a connection for its answer.
+/// A single request, and a connection for its answer.
 private final class IssuerExchange {
     private let request: IssuerRequest
     private let signed: [UInt8]

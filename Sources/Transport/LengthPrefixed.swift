@@ -25,7 +25,7 @@ package struct LengthPrefixedDecoder: ByteToMessageDecoder {
         return .continue
     }
 
-    /// What is left of an unfinished frame when the peer closes is of no use to anyone.
+    /// An unfinished frame is of no use once the peer has closed.
     package mutating func decodeLast(
         context: ChannelHandlerContext, buffer: inout ByteBuffer, seenEOF: Bool
     ) throws -> DecodingState {

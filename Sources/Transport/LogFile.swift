@@ -40,7 +40,7 @@ private struct LogFile: LogHandler {
         rotate()
     }
 
-    /// One write a line, so that lines of several threads stay whole. A failure has nowhere to go.
+    /// Each line is a single write, so that lines of several threads stay whole. A failure has nowhere to go.
     private func write(_ line: String) {
         // Names of peers and files may hold anything; a line stays a line.
         var bytes = line.utf8.map { $0 < 0x20 || $0 == 0x7F ? UInt8(ascii: "?") : $0 }

@@ -37,7 +37,7 @@ package struct MetricFamily: Sendable {
 
     fileprivate init(name: String) { self.name = name }
 
-    /// One series. No two samples of a family may have the same labels.
+    /// Adds a series. No two samples of a family may have the same labels.
     package mutating func sample(_ labels: [(String, String)], _ value: some BinaryInteger) {
         append(labels, String(value))
     }
@@ -46,7 +46,7 @@ package struct MetricFamily: Sendable {
         append(labels, "\(value)")
     }
 
-    /// One histogram.
+    /// Adds a histogram.
     ///
     /// - Parameter buckets: upper bounds, `+Inf` the last, and how many are at most that.
     package mutating func histogram(

@@ -21,7 +21,7 @@ package final class NodeClient {
         /// Peers on other hosts reach this sidecar through the node, at these addresses, and through these relays; and
         /// the zone of this host.
         case reachable([Endpoint], relays: [Endpoint], zone: Zone?)
-        /// Through which hosts others may be called that this one doesn't reach; and whether others connect to this one.
+        /// Relays for calls to hosts that this one doesn't reach; and whether others can connect to this one.
         case detours([Endpoint], isOpen: Bool)
         /// Somebody wants to be called back; see `SidecarCore.Input.callRequested`.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
@@ -38,7 +38,7 @@ package final class NodeClient {
     private let launcherProcessID: Int32
     private let report: (Event) -> Void
     private var socket: FrameSocket!
-    /// By the leaf's hash, what this connection has brought.
+    /// The chains received on this connection, by the leaf's hash.
     private var chains: [[UInt8]: [[UInt8]]] = [:]
     private var waiting: [(certificateHash: [UInt8], bytes: [UInt8])] = []
     private var hasRegistered = false

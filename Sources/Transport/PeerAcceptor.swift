@@ -59,7 +59,7 @@ package final class PeerAcceptor: @unchecked Sendable {
         self.refuse = refuse
     }
 
-    /// Takes connections from now on, of those who know one of these.
+    /// From now on accepts connections of peers that know one of these keys.
     package func use(_ keys: FirstFlightKeys) throws(SystemError) {
         let isFirst = lock.withLock {
             self.keys = keys
@@ -97,7 +97,7 @@ package final class PeerAcceptor: @unchecked Sendable {
             if !hasStarted { for giver in givers { Glibc.close(giver) } }
             for listener in listeners {
                 if hasStarted {
-                    // Which wakes the thread; it closes them.
+                    // The shutdown wakes the thread, which closes the listeners.
                     shutdown(listener, Int32(SHUT_RD))
                 } else {
                     Glibc.close(listener)
@@ -143,11 +143,11 @@ package final class PeerAcceptor: @unchecked Sendable {
     }
 }
 
-/// What the thread has for itself.
+/// The thread's private state.
 private struct AcceptorLoop {
     private let epoll: Int32
     private var listeners: [Int32] = []
-    /// Whose other end has closed; still open here.
+    /// Givers whose other end has closed; still open here.
     var goneGivers: Set<Int32> = []
     private var gate: FirstFlightGate
     private var slots: HandshakeSlots<Int32>
@@ -156,7 +156,7 @@ private struct AcceptorLoop {
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 64)
     private var flight = [UInt8](repeating: 0, count: FirstFlightGate.byteCount)
 
-    /// Connections that are taken before those are looked at that were taken before.
+    /// Connections accepted in one batch, before the earlier ones are checked.
     private static let batch = 64
     static let readable: UInt32 = 1
     private static let peerClosed: UInt32 = 0x2000
@@ -236,12 +236,12 @@ private struct AcceptorLoop {
                 return
             }
             guard count == 1 else { continue }
-            // Its first flight has been seen whole.
+            // The process that handed the socket over has seen its whole first flight.
             if judge(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
         }
     }
 
-    /// At a silent connection of which bytes have come, or the end.
+    /// Checks a silent connection that has received bytes, or has ended.
     private mutating func look(at socket: Int32) {
         switch judge(socket) {
         case .incomplete: break

@@ -90,7 +90,7 @@ extension PeerLink {
         dialLater(PeerLink.dialPause)
     }
 
-    /// Nil once it is their turn.
+    /// The time until relays may be dialled; nil once they may.
     private func waitForRelays(_ target: DialTarget) -> TimeAmount? {
         let now = MonotonicTime.current()
         let due = dialledAt + target.relayTimeout
@@ -232,7 +232,7 @@ extension PeerLink {
 
     // MARK: Time
 
-    /// One timer, for the session's next deadline. A deadline that moved away is found out when it fires.
+    /// Sets a single timer, for the session's next deadline. A deadline that moved away is found out when it fires.
     func armTimer() {
         guard phase == .handshaking || phase == .established, let deadline = session?.nextDeadline
         else { return }

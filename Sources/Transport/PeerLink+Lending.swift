@@ -16,7 +16,7 @@ import Identity
 import SidecarProtocol
 
 extension PeerLink {
-    /// Whether the peer can have them: it is a sidecar of this host and user, and has room.
+    /// Whether the peer can borrow sockets: it is a sidecar of this host and user, and has room.
     package var lendsSockets: Bool { socket?.isLocal == true && isPeerBorrowing }
 
     /// The peer gets the connection that the stream is about, and passes its bytes on by itself. It stays the caller's,

@@ -125,7 +125,7 @@ extension PeerLink: LinkSocketHandler {
     private func handOut(_ event: SessionEvent, from base: Int) {
         switch event {
         case .data(let id, let range):
-            // What was admitted a moment ago may have been cut by the event before.
+            // A stream that was admitted a moment ago may have been cut by the event before.
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }

@@ -83,7 +83,7 @@ extension PeerLink: TurnHandler {
         if !waiting.isEmpty, !isOutputFull { scheduleFlush() }
     }
 
-    /// One turn. True where the stream has more to send, and has gone to the end of the line.
+    /// Gives a stream one turn. True where the stream has more to send, and has gone to the end of the line.
     private func serve(_ stream: LinkStream) -> Bool {
         while let datagram = stream.datagrams.first, !isOutputFull {
             stream.datagrams.removeFirst()
@@ -238,7 +238,7 @@ extension PeerLink: TurnHandler {
         serveState()
         serveWaiting()
         flush()
-        // What the flush made room for.
+        // The flush may have made room for waiting data.
         if hasWaiting, !isOutputFull { scheduleFlush() }
         armTimer()
     }

@@ -59,17 +59,16 @@ extension PeerLinkDelegate {
 package protocol StreamEnd: AnyObject {
     /// Permitted payload. Report `PeerLink.consumed` as the local socket takes it.
     func receive(_ bytes: ByteBuffer)
-    /// The bytes of this read were all handed over: the time to flush. Needn't be implemented by who
-    /// flushes in `receive`.
+    /// The bytes of this read were all handed over: the time to flush. Needn't be implemented by an end that flushes in
+    /// `receive`.
     func receiveComplete()
     func receiveDatagram(_ bytes: ByteBuffer)
-    /// The next datagrams come from, or go to, this port of the callee's workload. Needn't be implemented by
-    /// who has no datagrams.
+    /// The next datagrams come from, or go to, this port of the callee's workload. Needn't be implemented by an end without
+    /// datagrams.
     func datagramsFollow(ofPort port: UInt16)
-    /// The caller's connection itself, which is the end's from now on. Needn't be implemented by who has said nothing of
-    /// it.
+    /// The caller's connection itself, which is the end's from now on. Needn't be implemented by an end that expects none.
     func receiveSocket(_ descriptor: Int32)
-    /// What has become of a connection that was lent. Needn't be implemented by who lends none.
+    /// The outcome of a lent connection. Needn't be implemented by an end that lends none.
     func receiveAccount(_ account: FlowAccount)
     /// The peer's half has ended.
     func receiveEnd()
@@ -101,14 +100,14 @@ package final class PeerLink {
     let sockets: SocketEvents
     var eventLoop: any EventLoop { sockets.eventLoop }
     var session: Session?
-    /// The next endpoint's may be there before the one before it has said that it is closed.
+    /// The next endpoint's socket may be here before the previous one has reported its close.
     var socket: LinkSocket?
     var phase = Phase.connecting
 
     // Dialling.
     var target: DialTarget?
     var credential: Credential?
-    /// Where it is still to be tried.
+    /// The endpoints that are still to be tried.
     var remaining: [Endpoint] = []
     /// Connections that are being made.
     var attempts = 0
@@ -125,7 +124,7 @@ package final class PeerLink {
     var partial = ByteBuffer()
     /// Opened records of the read at hand.
     var plaintext = ByteBuffer()
-    /// What the frames of the read at hand mean, and where in `plaintext` their record begins.
+    /// The events of the current read's frames, and where in `plaintext` their record begins.
     var events: [(event: SessionEvent, base: Int)] = []
     /// Ends that got payload in the read at hand.
     var touched: [LinkStream] = []
@@ -143,7 +142,7 @@ package final class PeerLink {
     var (stateBytes, stateBytesGiven) = (0, 0)
     /// Sockets that came for streams which nobody has attached yet.
     var borrowed: [StreamID: Int32] = [:]
-    /// As it last said.
+    /// Whether the peer borrows sockets, as it last said.
     var isPeerBorrowing = true
 
     /// By number, until they are answered.
@@ -163,12 +162,12 @@ package final class PeerLink {
         case closed
     }
 
-    /// What ended it first.
+    /// The first reason for the link's end.
     var ending: (reason: CloseReason, detail: String)?
 
     /// With this much on its way, `write` refuses more.
     static let outputBytesMaximum = 128 << 10
-    /// It takes more again below this.
+    /// `write` takes more again below this.
     static let outputBytesLow = 32 << 10
     /// A bulk stream's turn. It fits into one record, and that into one of the kernel's largest packets; 64 KiB would need two of each.
     static let turnBytes = 65_000
@@ -194,7 +193,7 @@ package final class PeerLink {
     /// The peer's address, where there is a connection.
     package var remoteEndpoint: Endpoint? {
         guard let socket, socket.isLocal else { return socket?.remoteEndpoint }
-        // By TCP it is reached there.
+        // A peer on a unix socket is reported by its TCP endpoint.
         return target?.endpoints.first ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
     }
 
@@ -218,7 +217,7 @@ package final class PeerLink {
             let number = session?.ping(at: now)
         else { return answered(nil) }
         pings[number] = LinkPing(sent: now, answered: answered)
-        // Not at the end of the turn: what else is done in it isn't the path's.
+        // Not at the end of the turn, whose other work would count as round-trip time.
         flush()
     }
 
@@ -335,7 +334,7 @@ final class LinkStream {
     /// Bytes that had no credit or no room.
     var queue: ByteBuffer?
     var datagrams: [(bytes: ByteBuffer, port: UInt16?)] = []
-    /// What the peer was told of the last one.
+    /// The datagram port that the peer was last told.
     var statedPort: UInt16?
     var wantsFinish = false
     /// `write` said false.

@@ -1,4 +1,4 @@
-// What an event loop of NIO's and its channels need: on unix sockets that it was given, or on the network.
+// The system calls that a NIO event loop and its channels need: on unix sockets that it was given, or on the network.
 
 import CLinuxShims
 import Glibc

@@ -7,7 +7,7 @@ extension Limits {
     package static let adminBodyBytesMaximum = 65_536
     /// Round trips that are measured on one link at once.
     package static let linkPingsMaximum = 16
-    /// What is read of the answer to a request that this process makes.
+    /// Bytes that are read of the answer to a request that this process makes.
     package static let postAnswerBytesMaximum = 65_536
     /// A log is begun again past this size; one older file stays.
     package static let logBytesMaximum = 1 << 20

@@ -44,7 +44,7 @@ package final class DialledSocket: SocketHandler {
 
     package func ready(_ events: UInt32) {
         let code = Socket.failure(of: descriptor)
-        // It was about the socket that had this number before.
+        // The event was for an earlier socket with this descriptor.
         if code == 0, Socket.peerEndpoint(of: descriptor) == nil { return }
         finish(code == 0 ? .success(descriptor) : .failure(SystemError("connect", code: code)))
     }

@@ -8,7 +8,7 @@ import NIOCore
 import Primitives
 import SystemIO
 
-/// Who has the session.
+/// The owner of the session on a `LinkSocket`.
 protocol LinkSocketHandler: AnyObject {
     /// The bytes are gone when this returns: their storage is used for the next read.
     func socketRead(_ bytes: inout ByteBuffer)
@@ -66,7 +66,7 @@ final class LinkSocket: SocketHandler {
     private static let notSentLowWater: Int32 = 25
     static let retransmissionMaximum: Int32 = 44
 
-    /// Hears of the socket from now on.
+    /// Watches the socket from now on.
     func begin() {
         if !events.watchAll(SocketEvents.input, of: descriptor, for: self) {
             close("it can't be watched: \(SystemError("epoll_ctl"))")
@@ -82,7 +82,7 @@ final class LinkSocket: SocketHandler {
         if events & ~SocketEvents.output != 0, descriptor >= 0 { read() }
     }
 
-    /// Once a turn, so that others have theirs. What is left is told again.
+    /// Reads once a turn, so that other sockets have theirs. epoll reports the rest again.
     private func read() {
         switch isLocal ? events.read(descriptor, taking: &borrowed) : events.read(descriptor) {
         case .bytes(var bytes, _): user?.socketRead(&bytes)
@@ -101,10 +101,10 @@ final class LinkSocket: SocketHandler {
         lent.append(copy)
     }
 
-    /// The one that came first.
+    /// Takes the descriptor that arrived first.
     func borrow() -> Int32? { borrowed.isEmpty ? nil : borrowed.removeFirst() }
 
-    /// Sends all of them, each some with a byte at least.
+    /// Sends all lent descriptors, each batch with at least one byte.
     ///
     /// - Returns: how many bytes left, or -1 where the connection has failed.
     private func sendLent() -> Int {
@@ -149,7 +149,7 @@ final class LinkSocket: SocketHandler {
         if awaitsRoom { tellRoom() } else { flush() }
     }
 
-    /// What the kernel doesn't take now, it asks for.
+    /// Bytes that the kernel doesn't take now are sent once it reports room.
     private func flush() {
         guard !isResting else { return tellRoom() }
         var count = lent.isEmpty ? 0 : sendLent()
@@ -187,7 +187,7 @@ final class LinkSocket: SocketHandler {
         if unsent.isEmpty { shutdown(descriptor, Int32(SHUT_WR)) }
     }
 
-    /// At once, with what is unsent.
+    /// Closes at once, and drops unsent bytes.
     func close(_ why: String = "closed here") {
         guard descriptor >= 0 else { return }
         events.forget(descriptor)

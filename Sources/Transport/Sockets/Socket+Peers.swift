@@ -61,7 +61,7 @@ extension Socket {
         return mesh_send(channel, &byte, 1, [socket], 1) == 1
     }
 
-    /// What has come on a connected socket, left there to be read by its owner.
+    /// Peeks at a connected socket's first flight, and leaves it to be read by the socket's owner.
     package static func firstFlight(on socket: Int32) -> FirstFlight? {
         var bytes = [UInt8](repeating: 0, count: FirstFlightGate.byteCount)
         let count = recv(socket, &bytes, bytes.count, Int32(MSG_PEEK))
@@ -70,7 +70,7 @@ extension Socket {
         return try? FirstFlight(parsing: Array(bytes[..<length]))
     }
 
-    /// Takes off what a peer says that was asked to connect. What follows is the handshake's.
+    /// Consumes the preamble of a peer that was asked to connect. The handshake follows it.
     package static func takeCalledFlight(from socket: Int32) -> Bool {
         var bytes = [UInt8](repeating: 0, count: Preamble.byteCount + Preamble.tagByteCount)
         return recv(socket, &bytes, bytes.count, 0) == bytes.count

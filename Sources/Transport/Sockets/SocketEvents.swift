@@ -1,5 +1,4 @@
-// Sockets on the event loop without a channel each: who hears that one of them is ready, and the buffer that all read
-// into.
+// Sockets on the event loop without a channel each: the handlers of their events, and the buffer that all read into.
 
 import CLinuxShims
 import Glibc
@@ -7,7 +6,7 @@ import NIOCore
 import Primitives
 import SystemIO
 
-/// Whose socket it is.
+/// The receiver of a socket's events.
 package protocol SocketHandler: AnyObject {
     /// Something came, ended or failed, or there is room again; by the bits of EPOLL….
     ///
@@ -37,7 +36,7 @@ package final class SocketEvents {
     /// Whether this is inside `tell`, and what is to be done at its end.
     private var isTelling = false
     private var atEnd: [any TurnHandler] = []
-    /// Those whose `endTurn` is being called.
+    /// The handlers whose `endTurn` is being called.
     private var ending: [any TurnHandler] = []
     private var polling = BusyPolling()
     private var bytesReadInTurn = 0
@@ -54,7 +53,7 @@ package final class SocketEvents {
         guard joined == 0 else { throw SystemError("sockets on this event loop") }
     }
 
-    /// Nobody hears of anything any more. To be called on the event loop.
+    /// Stops all events. To be called on the event loop.
     package func end() {
         _ = mesh_loop_listen(nil, nil)
         users = []
@@ -109,7 +108,7 @@ package final class SocketEvents {
         users[Int(socket)] = user
     }
 
-    /// Tells of all that the kernel has by now, before the event loop comes by: who has connected, above all.
+    /// Dispatches the kernel's pending events now, ahead of the event loop: new connections above all.
     package func catchUp() {
         var batches = 0
         while batches < SocketEvents.batchesAtOnce, mesh_loop_catch_up() > 0 { batches += 1 }
@@ -139,13 +138,13 @@ package final class SocketEvents {
 
     private func endTurns() {
         guard !atEnd.isEmpty else { return }
-        // What they want done after it is for the event loop's next turn, in which others have theirs.
+        // Work that the handlers request now waits for the event loop's next turn, so that others have theirs.
         swap(&atEnd, &ending)
         for user in ending { user.endTurn() }
         ending.removeAll(keepingCapacity: ending.capacity <= 256)
     }
 
-    /// Calls `endTurn` once everybody has been told who is to be told now.
+    /// Calls `endTurn` once all current events have been dispatched.
     package func atTurnsEnd(_ user: any TurnHandler) {
         if isTelling { return atEnd.append(user) }
         eventLoop.assumeIsolated().execute { user.endTurn() }
@@ -157,7 +156,7 @@ package final class SocketEvents {
 
     // MARK: Reading
 
-    /// What one read takes at most. It grows while reads are filled, and `trim` makes it small again.
+    /// The most bytes that one read takes. It grows while reads are filled, and `trim` makes it small again.
     private var readBytes = SocketEvents.readBytesLeast
     private var buffer = ByteBuffer()
 
@@ -167,7 +166,7 @@ package final class SocketEvents {
     package static let turnBytes = readBytesMost
 
     package enum Input {
-        /// Where `isAll`, nothing was behind it.
+        /// With `isAll`, the socket had no more bytes.
         case bytes(ByteBuffer, isAll: Bool)
         case nothing
         case end
@@ -290,7 +289,7 @@ package final class SocketEvents {
     }
 }
 
-/// Gathers what is to leave while sockets are told of, and lets it leave at the end.
+/// Gathers output while socket events are dispatched, and sends it at the turn's end.
 package protocol TurnHandler: AnyObject {
     func endTurn()
 }
