@@ -22,7 +22,7 @@ extension Now {
     /// Both clocks of this host.
     package static func current() -> Now { Now(monotonic: .current(), wall: .current()) }
 
-    /// What the kernel calls this boot, whose clock is `monotonic`; empty where it doesn't say.
+    /// The kernel's id of this boot, whose clock is `monotonic`; empty where it doesn't say.
     package static let boot: String = {
         let file = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return "" }

@@ -6,13 +6,13 @@ import CLinuxShims
 import Glibc
 
 package enum Durable {
-    /// A file's content, or the names in a directory.
+    /// Syncs a file's content, or the names in a directory.
     package static func sync(_ path: String) -> Bool { opening(path) { fsync($0) } }
 
-    /// Everything on this path's file system. For a tree, that is quicker than syncing each file.
+    /// Syncs everything on this path's file system. For a tree, that is quicker than syncing each file.
     package static func syncDisk(of path: String) -> Bool { opening(path) { mesh_sync_disk($0) } }
 
-    /// That a file has this name, or has lost it. A directory that is unreadable, or of a kind without syncs, passes.
+    /// Syncs the creation or removal of this name. A directory that is unreadable, or of a kind without syncs, passes.
     @discardableResult
     package static func syncName(_ path: String) -> Bool {
         let parent = path.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(path[..<$0]) + "/" } ?? "."

@@ -1,9 +1,9 @@
-// What the processes of a workload use, by /proc: all that are below its launch, but for its sidecar.
+// The resource usage of a workload's processes, from /proc: all below its launch, except its sidecar.
 
 import Glibc
 
 package struct ProcessUsage: Hashable {
-    /// In ticks of the kernel's clock, since the first of them began.
+    /// Processor time in ticks of the kernel's clock, since the first process began.
     package var ticks: UInt64 = 0
     /// In bytes, without what they share with files.
     package var memory: UInt64 = 0
@@ -15,7 +15,7 @@ package struct ProcessUsage: Hashable {
         self.memory = memory
     }
 
-    /// Of a mesh-launch.
+    /// The usage below a mesh-launch.
     ///
     /// - Parameter isExact: pages that its processes share count once, as they do for a limit. The kernel walks all pages for that.
     package init(below launch: pid_t, isExact: Bool = false) {
@@ -46,7 +46,7 @@ package struct ProcessUsage: Hashable {
         return amounts.isEmpty ? nil : amounts.reduce(0, +) << 10
     }
 
-    /// With those of its children that have ended.
+    /// Includes the ticks of the process's ended children.
     package static func ticks(ofStatus status: [UInt8]) -> UInt64 {
         // The name may hold anything, brackets too.
         guard let end = status.lastIndex(of: UInt8(ascii: ")")) else { return 0 }

@@ -8,7 +8,7 @@
 //   undone. A call that isn't on the list fails with EPERM, and the kernel logs it. One that no honest code
 //   of ours makes, and an attacker needs (`docs/CONFINEMENT.md`), ends the process.
 //
-//   What a kernel doesn't have is left out and reported, never silently: mesh runs, less well closed in.
+//   What a kernel doesn't have is left out and reported, never silently: mesh runs, less well confined.
 
 import CLinuxShims
 import Glibc
@@ -17,7 +17,7 @@ package enum Confinement {
     /// - Parameters:
     ///   - capabilities: those to be kept, as bits of 1 << CAP_….
     ///   - calls: all that the process and its children will make.
-    /// - Returns: what didn't hold, for the log.
+    /// - Returns: the steps that failed, for the log.
     package static func enter(keeping capabilities: UInt64, _ calls: [SystemCall]) -> [SystemError] {
         var failures: [SystemError] = []
         func attempt(_ stage: String, _ result: Int32) {

@@ -1,5 +1,5 @@
-// One system call that a process may make, and why. Each table of them stands beside the code that needs
-// them; docs/CONFINEMENT.md lists them all, and a test keeps it so.
+// A system call that a process may make, and why. Each table of them stands beside the code that needs them; docs/CONFINEMENT.md
+// lists them all, and a test keeps it so.
 //
 // A call that is missing fails with EPERM, and the kernel logs it: `dmesg` says `type=1326 … syscall=N`, and
 // `comm` is the thread's name. Its row belongs in the table beside the code that makes it, in one of
@@ -10,7 +10,7 @@ import CLinuxShims
 import Glibc
 
 package struct SystemCall: Sendable {
-    /// What an argument must be. Only its lower 32 bits are looked at.
+    /// A condition on an argument. Only its lower 32 bits are looked at.
     package struct Argument: Sendable {
         let index: Int32
         /// The bits that are compared, and what they must be.
@@ -38,7 +38,7 @@ package struct SystemCall: Sendable {
     package let name: StaticString
     let number: Int32
     let arguments: [Argument]
-    /// With which arguments, for people.
+    /// The allowed arguments, in words.
     package let extent: StaticString?
     package let reason: StaticString
 

@@ -1,4 +1,4 @@
-// What libc and Swift's runtime need in every process of ours, whatever it does.
+// The system calls that libc and Swift's runtime need in every process of ours, whatever it does.
 
 import CLinuxShims
 import Glibc

@@ -78,7 +78,7 @@ extension Endpoint: SocketAddressable {
 /// An answer of the system's resolver. Unlike an endpoint, it keeps the device of a link-local address.
 package struct ResolvedAddress: SocketAddressable {
     package struct Failure: Error {
-        /// Of getaddrinfo(3), such as EAI_NONAME.
+        /// The error code of getaddrinfo(3), such as EAI_NONAME.
         package let code: Int32
     }
 
