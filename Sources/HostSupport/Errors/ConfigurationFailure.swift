@@ -1,8 +1,8 @@
 import Workloads
 
-/// One thing that is wrong with a config file.
+/// A single error in a config file.
 package struct ConfigurationProblem: Error, Hashable, Sendable {
-    /// Where it isn't the one that was named.
+    /// The file with the problem, if it isn't the one that the user named.
     package let file: String?
     /// From 1.
     package let line: Int

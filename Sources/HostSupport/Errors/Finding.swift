@@ -1,4 +1,4 @@
-/// One line of `mesh check`.
+/// A line of `mesh check`'s output.
 package struct Finding: Equatable {
     package enum State: String {
         case ok
@@ -11,7 +11,7 @@ package struct Finding: Equatable {
     package let subject: String
     package let state: State
     package let text: String
-    /// What to do; empty where nothing is to be done.
+    /// The remedy; empty if none is needed.
     package let fix: String
 
     package static func ok(_ subject: String, _ text: String) -> Finding {

@@ -31,7 +31,7 @@ package final class CopiedFile {
 
     package func child(_ name: String) -> CopiedFile? { child(Array(name.utf8)) }
 
-    /// Its first bytes, or all that it has.
+    /// The file's first `count` bytes, or all of a shorter file.
     package func head(_ count: Int) -> [UInt8] {
         (try? FileContent.read(descriptor, named: path, atMost: count)) ?? []
     }
@@ -40,13 +40,13 @@ package final class CopiedFile {
         guard ftruncate(descriptor, size) == 0 else { throw DiskSpace.failure(path) }
     }
 
-    /// Takes the room for a later write, and changes neither content nor size.
+    /// Allocates disk space for a later write, and changes neither content nor size.
     package func reserve(_ count: Int, at offset: Int) throws {
         guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskSpace.failure(path) }
     }
 
     package func write(_ bytes: [UInt8], at offset: Int) throws {
-        // A short write says nothing of its reason.
+        // A short write doesn't set errno.
         errno = ENOSPC
         guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
             throw DiskSpace.failure(path)

@@ -1,7 +1,7 @@
 import Glibc
 import SystemIO
 
-/// `FileBytes`, with failures in the words of a command. A read stops at its limit.
+/// `FileBytes`, with failures as `CommandError`. A read stops at its limit.
 package enum FileContent {
     package static func read(_ path: String, atMost limit: Int) throws(CommandError) -> [UInt8] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
@@ -47,7 +47,7 @@ package enum StandardOutput {
 }
 
 package enum StandardError {
-    /// A failure to complain is nobody's to hear.
+    /// A failed write is ignored: there is nowhere to report it.
     package static func write(_ text: String) {
         _ = writeAll(STDERR_FILENO, Array(SecretSources.masked(text).utf8))
     }

@@ -7,6 +7,6 @@ package enum FilePath {
 }
 
 extension [UInt8] {
-    /// As C wants a name, which needn't be UTF-8.
+    /// The bytes as a NUL-terminated C string, which needn't be UTF-8.
     package var terminated: [CChar] { map { CChar(truncatingIfNeeded: $0) } + [0] }
 }

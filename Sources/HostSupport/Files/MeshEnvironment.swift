@@ -1,4 +1,4 @@
-// Which mesh the command speaks of: the caller's own, or the one whose directories are named.
+// Finds the mesh that a command acts on: the caller's own, or the one whose directories are named.
 
 import Glibc
 import SystemIO
@@ -15,7 +15,7 @@ extension MeshPaths {
         return paths
     }
 
-    /// The host's, where these directories lead to the node of all users.
+    /// Selects the system's domain if these directories lead to the node that all users share.
     mutating func findDomain() {
         if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: nodeDirectory) {
             domain = MeshPaths.systemDomain
@@ -36,14 +36,14 @@ extension MeshPaths {
 
 }
 
-/// What stat(2) says of a path.
+/// The result of stat(2) for a path.
 package struct FileStatus {
     package let owner: UInt32
     package let size: Int
     package let modified: Int
     private let mode: mode_t
 
-    /// Nil where it can't be asked for, mostly because there is no such path.
+    /// Nil where stat(2) fails, mostly because there is no such path.
     package init?(_ path: String, followsLink: Bool = true) {
         var status = stat()
         guard (followsLink ? stat(path, &status) : lstat(path, &status)) == 0 else { return nil }
@@ -62,7 +62,7 @@ package struct FileStatus {
 /// The names in a directory, sorted; empty where it can't be read.
 package func entries(of directory: String) -> [String] { FileBytes.names(in: directory) }
 
-/// As the kernel has it; empty where it has none.
+/// The kernel's host name; empty if it has none.
 package func ownHostName() -> String {
     var name = [UInt8](repeating: 0, count: 256)
     guard gethostname(&name, name.count - 1) == 0 else { return "" }

@@ -1,5 +1,5 @@
-// Directories of the state directory that hold files of images and volumes. Set-uid programs may be among these, and anybody's
-// data is: whatever the umask is, nobody but their owner gets in.
+// Directories of the state directory that hold files of images and volumes. They may hold set-uid programs and any user's data,
+// so only their owner may enter, whatever the umask is.
 
 import Glibc
 import SystemIO

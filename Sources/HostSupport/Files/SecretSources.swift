@@ -16,7 +16,7 @@ package enum SecretSources {
     private static let outputs = Mutex<[SecretCommand: [UInt8]]>([:])
     private static let hidden = Mutex<Set<String>>([])
 
-    /// Nil where it hasn't run.
+    /// The command's cached output; nil if it hasn't run.
     package static func known(_ command: SecretCommand) -> [UInt8]? { outputs.withLock { $0[command] } }
 
     package static func output(of command: SecretCommand) throws(CommandError) -> [UInt8] {
@@ -52,7 +52,7 @@ package enum SecretSources {
         return (status, output)
     }
 
-    // MARK: Keeping them in
+    // MARK: Masking secrets
 
     package static func hide(_ value: String) {
         guard value.utf8.count >= hiddenBytesMinimum else { return }
@@ -60,7 +60,7 @@ package enum SecretSources {
         hidden.withLock { $0.formUnion([value, String(value.prefix(80))]) }
     }
 
-    /// Of `NAME=value`, `name: value`, `- value`, or a line of a longer text.
+    /// Masks the value in `NAME=value`, `name: value`, `- value`, or a line of a longer text.
     package static func hide(valueIn line: Substring) {
         var value = line.hasPrefix("- ") ? line.dropFirst(2) : line
         let joints = ["=", ": "].compactMap { value.firstRange(of: $0) }
@@ -85,7 +85,7 @@ package enum SecretSources {
         return parts.joined(separator: "\"")
     }
 
-    /// This process's variables for one that outlives it: without those that unlock a store of secrets.
+    /// This process's environment for a process that outlives it: without variables that unlock a store of secrets.
     package static var lastingVariables: [String] {
         let keys = [
             "SOPS_AGE_KEY=", "OP_SESSION_", "OP_SERVICE_ACCOUNT_TOKEN=", "BW_SESSION=", "VAULT_TOKEN=",

@@ -8,7 +8,7 @@ package enum WriteFailure {
             fix: "make room: mesh image prune removes unused images, and mesh image remove NAME others")
     }
 
-    /// By errno.
+    /// The error for an errno value.
     package static func unwritable(_ path: String, code: Int32 = errno) -> CommandError {
         code == ENOSPC || code == EDQUOT
             ? full(path)

@@ -30,7 +30,7 @@ package struct HTTPResponse: Equatable {
         self.headers = headers
     }
 
-    /// One line.
+    /// A response with one line of plain text.
     package static func text(_ status: Status, _ line: String) -> HTTPResponse {
         HTTPResponse(status: status, type: "text/plain; charset=utf-8", body: Array("\(line)\n".utf8))
     }

@@ -29,7 +29,7 @@ package struct HTTPServer {
 
     /// How long a client may take for its request.
     private static let timeoutSeconds: Int = 5
-    /// Processes that only refuse.
+    /// The limit on extra processes that only send a refusal.
     private static let refusalsMaximum = 8
 
     /// - Parameter respond: returns nil where it has written to the connection itself.
@@ -47,7 +47,7 @@ package struct HTTPServer {
             let timeout = children > 0 ? 1_000 : idleSeconds.map { $0 * 1_000 } ?? -1
             let outcome = Poll.wait(for: .input(listener), milliseconds: timeout)
             if outcome == .timedOut, children == 0 { exit(0) }
-            // One that is over makes room; where all is taken, the next one waits for that.
+            // Reap ended children. At the limit, block until one ends.
             while children > 0, waitpid(-1, nil, children < limit ? WNOHANG : 0) > 0 { children -= 1 }
             guard outcome == .ready else { continue }
             guard let connection = Socket.acceptBlocking(from: listener) else {

@@ -8,11 +8,11 @@ package struct SharedBytes {
 
     package init() {}
 
-    /// Nobody else reads or changes it meanwhile.
+    /// Changes the value while holding the lock.
     ///
-    /// - Returns: nil where the change can't be kept.
+    /// - Returns: nil where the change can't be stored.
     package func update<Result>(_ change: (inout [UInt8]) -> Result) -> Result? {
-        // The file's position stays at 0, from where the lock reaches.
+        // The file's position stays at 0, where the locked range begins.
         guard lockf(file, F_LOCK, 0) == 0 else { return nil }
         defer { _ = lockf(file, F_ULOCK, 0) }
         var status = stat()

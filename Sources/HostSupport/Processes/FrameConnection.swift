@@ -17,7 +17,7 @@ package struct FrameConnection: ~Copyable {
 
     /// Nil where nobody listens there.
     ///
-    /// - Parameter name: of who should listen, for what is said of it.
+    /// - Parameter name: the expected listener, for error messages.
     package init?(_ path: String, of name: String, frameBytesMaximum: Int) throws(CommandError) {
         guard let socket = Socket.connected(to: path, isBlocking: true) else {
             let code = errno
@@ -37,7 +37,7 @@ package struct FrameConnection: ~Copyable {
         Socket.peer(of: descriptor).flatMap { $0.process > 1 ? $0.process : nil }
     }
 
-    /// Sends a frame; an other end that has gone meanwhile shows in the reading that follows.
+    /// Sends a frame. If the peer has gone, the next read reports that.
     package func send(_ body: [UInt8]) { try? FramedStream(descriptor: descriptor).write(body) }
 
     /// Whether a frame or the end has arrived within this time. Unlike a `receive` that times out, this consumes no bytes.

@@ -1,9 +1,9 @@
-// Where programs lie: mesh's own, and those that a workload names.
+// Finds executables: mesh's own, and those that a workload names.
 
 import Glibc
 
 package enum ProgramSearch {
-    /// Of this executable, also once another has taken its place.
+    /// The directory of this executable, even after the file was replaced.
     package static var ownDirectory: String { directory(ofLink: "/proc/self/exe") ?? "/usr/local/bin" }
 
     /// The directory of the file to which a link leads.
@@ -14,14 +14,14 @@ package enum ProgramSearch {
         return path.lastIndex(of: "/").map { String(path[..<$0]) }
     }
 
-    /// One of mesh's own programs: beside this one, else on the PATH.
+    /// Finds one of mesh's own programs: beside this executable, else on the PATH.
     package static func own(_ name: String) -> String? {
         let near = ownDirectory + "/" + name
         if isProgram(near) { return near }
         return find(name, directory: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
     }
 
-    /// What execvp(3) would run in that directory; nil where there is nothing.
+    /// The file that execvp(3) would run in that directory; nil where there is none.
     package static func find(_ name: String, directory: String, searchPath: String) -> String? {
         func whole(_ path: String) -> String { path.hasPrefix("/") ? path : "\(directory)/\(path)" }
         if name.contains("/") { return isProgram(whole(name)) ? whole(name) : nil }

@@ -1,7 +1,7 @@
 import Glibc
 import SystemIO
 
-/// One of mesh's systemd units, as it is for whoever asks: root's is the system's, anybody else's their own.
+/// A systemd unit of mesh: a system unit for root, and a user unit for all other users.
 package struct ServiceUnit {
     package let name: String
     package let isRoot = geteuid() == 0
@@ -25,7 +25,7 @@ package struct ServiceUnit {
     /// The user's units go on without a login.
     package var lingers: Bool { access("/var/lib/systemd/linger/\(user)", F_OK) == 0 }
 
-    /// Whether systemctl has done it.
+    /// Runs systemctl, and returns whether it succeeded.
     package func control(_ words: [String]) -> Bool {
         let searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = ProgramSearch.find("systemctl", directory: "/", searchPath: searchPath) else {

@@ -1,4 +1,4 @@
-// Other makers' programs that mesh image works by: skopeo, umoci and the system's own.
+// Runs the external programs that `mesh image` uses: skopeo, umoci and system tools.
 
 import CLinuxShims
 import Glibc
@@ -6,7 +6,7 @@ import SystemIO
 
 package struct ToolRun {
     package let status: Int32
-    /// What it wrote to standard output; empty where that was shown.
+    /// The program's standard output; empty if that was shown to the user.
     package let output: [UInt8]
     package let errorOutput: String
 

@@ -51,7 +51,7 @@ extension Amount {
     }
 }
 
-/// Of a clock that never steps.
+/// The time on a clock that never jumps.
 package func monotonicMilliseconds() -> Int {
     var time = timespec()
     clock_gettime(CLOCK_MONOTONIC, &time)

@@ -1,4 +1,4 @@
-/// What a command says, and how it ends.
+/// A command's output and exit code.
 package struct CommandOutput: Equatable {
     /// For standard output, with its last newline.
     package var text: String

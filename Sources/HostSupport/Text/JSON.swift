@@ -129,7 +129,7 @@ extension JSON {
 }
 
 private struct JSONReader {
-    /// What is still to be read.
+    /// The unread input.
     var bytes: ArraySlice<UInt8>
 
     var isAtEnd: Bool {

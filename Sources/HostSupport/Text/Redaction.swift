@@ -1,8 +1,7 @@
-// Takes out of texts what looks like a secret, before they leave the machine.
+// Removes likely secrets from texts before they leave the machine.
 //
-// Nothing of the mesh's own keys is ever read into a bundle. What a workload's command line, its
-// environment or a log line may hold is another matter: values are taken out that stand behind a name
-// such as `password` or `token`, and those whose shape alone says what they are.
+// The mesh's own keys are never read into a support bundle, but a workload's command line, its environment or a log line may hold
+// secrets. A value is removed if it follows a name such as `password` or `token`, or has the format of a known secret.
 
 import Primitives
 
@@ -34,8 +33,8 @@ package enum Redaction {
         return (lines.joined(separator: "\n"), count)
     }
 
-    /// The same for a workload's config in JSON. Of its command stay the program and the names of its options: what any other
-    /// word means, the program alone knows.
+    /// Redacts a workload's config in JSON. Its command keeps only the program and the option names, since only the program knows
+    /// what the other arguments mean.
     package static func apply(configuration text: String) -> (text: String, count: Int) {
         guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else { return (text, 0) }
         var count = 0
@@ -63,14 +62,14 @@ package enum Redaction {
         return word.hasPrefix("--") ? word : String(word.prefix(2))
     }
 
-    /// A pattern takes some microseconds a byte, and flows come as lines of many kilobytes: each is tried
-    /// only where a word stands that it needs, and nearly no line has any.
+    /// A pattern takes some microseconds a byte, and flows come as lines of many kilobytes: each is tried only on lines with one
+    /// of its keywords, and nearly no line has any.
     private static func apply(line: Substring, _ words: LineWords) -> (Substring, Int) {
         var text: String?
         var count = 0
         func replace(_ pattern: Regex<(Substring, Substring)>) {
             text = (text ?? String(line)).replacing(pattern) { match in
-                // What stands before the secret stays, and says what was there.
+                // The text before the secret stays, to show what was removed.
                 if match.output.0.hasSuffix(mark) { return String(match.output.0) }
                 count += 1
                 return String(match.output.1) + mark
@@ -98,7 +97,7 @@ package enum Redaction {
         return (text.map { Substring($0) } ?? line, count)
     }
 
-    /// One of these, in small letters, stands in whatever `quotedPair`, `named` and `argument` match.
+    /// Every match of `quotedPair`, `named` and `argument` contains one of these keywords, when lowercased.
     private static let names = [
         "passw", "passphrase", "pwd", "secret", "token", "apikey", "api-key", "api_key", "access-key",
         "access_key", "private-key", "private_key", "credential", "cookie",
@@ -147,7 +146,7 @@ package enum Redaction {
         /\b(?:AKIA|ASIA)[0-9A-Z]{16}\b|\bgh[pousr]_[A-Za-z0-9]{30,}|\bgithub_pat_[A-Za-z0-9_]{30,}|\bglpat-[A-Za-z0-9_\-]{16,}|\bxox[abprs]-[A-Za-z0-9\-]{10,}|\bAIza[0-9A-Za-z_\-]{35}|\b[rs]k[-_](?:live|test|proj)?[-_]?[A-Za-z0-9_\-]{20,}|\bnpm_[A-Za-z0-9]{30,}|\beyJ[A-Za-z0-9_\-]{8,}\.[A-Za-z0-9_\-]{8,}\.[A-Za-z0-9_\-]{8,}/
 }
 
-/// A line in small letters, for words to be looked up by their bytes.
+/// A lowercased line, for searching keywords by their bytes.
 private struct LineWords {
     private let bytes: [UInt8]
 

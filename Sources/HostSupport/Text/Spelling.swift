@@ -1,6 +1,6 @@
 import Applications
 
-/// Finding what somebody meant.
+/// Suggestions for mistyped input.
 package enum Spelling {
     /// Keys that other tools' files have, and what a config file calls the same.
     package static let foreign = [

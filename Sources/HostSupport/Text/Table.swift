@@ -33,7 +33,7 @@ package struct Table {
         }.joined(separator: "\n")
     }
 
-    /// Names and versions come from peers: none may steer the terminal.
+    /// Names and versions come from peers: they must not send control codes to the terminal.
     package static func visible(_ text: String) -> String {
         String(
             String.UnicodeScalarView(
