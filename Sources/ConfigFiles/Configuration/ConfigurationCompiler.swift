@@ -1,4 +1,4 @@
-// From a config file to a `WorkloadConfiguration`, or to everything that is wrong with it.
+// Compiles a config file to a `WorkloadConfiguration`, or reports all its errors.
 
 import HostSupport
 import Identity
@@ -9,16 +9,16 @@ import Workloads
 package struct CompiledConfiguration {
     @Boxed package private(set) var configuration: WorkloadConfiguration
     package let keys: Set<String>
-    /// What can be used, and may not mean what its writer thinks.
+    /// Warnings about valid entries that may not mean what their author thinks.
     package let notes: [ConfigurationProblem]
     /// The line of each entry of egress.
     package let egressLines: [Int]
-    /// That of the schedule.
+    /// The line of the schedule.
     package let scheduleLine: Int
 }
 
 package struct ConfigurationCompiler {
-    /// One's own trust domain, where it is known.
+    /// This host's trust domain, if known.
     private let trustDomain: String?
     private var namespace = "default"
     private var named: Set<String> = []
@@ -30,7 +30,7 @@ package struct ConfigurationCompiler {
     /// - Parameters:
     ///   - bytes: the file's content.
     ///   - file: its name, for the error's text.
-    ///   - trustDomain: one's own; without it, a name of three parts is refused.
+    ///   - trustDomain: this host's; without it, a name of three parts is refused.
     package static func compile(
         _ bytes: [UInt8], file: String, trustDomain: String? = nil
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
@@ -103,7 +103,7 @@ package struct ConfigurationCompiler {
                 try ConfigurationGrammar.workload(namespace: own, name: name)
             }
         }
-        // A stand-in lets the other keys be judged in the same run.
+        // A placeholder name lets the other keys be checked in the same run.
         guard let stand = workload ?? (try? WorkloadName(namespace: "default", name: "unnamed")) else {
             return nil
         }
@@ -257,7 +257,7 @@ package struct ConfigurationCompiler {
         _ file: String, atMost maximum: Int = Limits.configurationBytesMaximum
     ) throws(ConfigurationFailure) -> [UInt8] {
         do throws(CommandError) {
-            // One byte more than may be read tells a file at the limit from a longer one.
+            // Reading one extra byte distinguishes a file at the limit from a longer one.
             let limit = maximum + 1
             return file == "-"
                 ? try FileContent.standardInput(atMost: limit) : try FileContent.read(file, atMost: limit)
@@ -271,7 +271,7 @@ package struct ConfigurationCompiler {
 // MARK: - Shapes
 
 extension ConfigurationCompiler {
-    /// Keeps the problem and answers nil where `body` fails.
+    /// Records the problem and returns nil if `body` fails.
     @discardableResult
     private mutating func read<T>(_ body: () throws(ConfigurationProblem) -> T) -> T? {
         do {
@@ -285,7 +285,7 @@ extension ConfigurationCompiler {
     /// The entries of a list, or one alone that needs no brackets.
     private mutating func items(_ value: YAMLValue, _ key: ConfigurationKey) -> [YAMLValue] {
         if case .list(let items) = value.content { return items }
-        // A port or a name has no space in it, so that several on a line are told from one.
+        // Ports and names contain no spaces, so a space means several entries on one line.
         if let text = value.text, !value.isNull {
             let words = text.split { $0 == " " || $0 == "," }
             guard text.contains(" "), words.count > 1 else { return [value] }

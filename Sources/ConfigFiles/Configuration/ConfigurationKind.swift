@@ -8,7 +8,7 @@ package enum ConfigurationKind {
     case policy
     case alerts
 
-    /// What can't be read is taken for a workload's, whose compiler says why.
+    /// An unreadable file counts as a workload's config, whose compiler reports the error.
     package init(_ bytes: [UInt8]) {
         let plain = SavedText.withPlainSpaces(bytes) ?? bytes
         guard let root = try? YAMLDocument.read(plain, atMost: Limits.policyBytesMaximum),

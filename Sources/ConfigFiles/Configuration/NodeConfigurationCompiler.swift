@@ -1,4 +1,4 @@
-// From a node's config file to a `NodeConfiguration`, or to everything that is wrong with it.
+// Compiles a node's config file to a `NodeConfiguration`, or reports all its errors.
 
 import HostSupport
 import Identity

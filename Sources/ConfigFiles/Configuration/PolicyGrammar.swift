@@ -53,7 +53,7 @@ package enum PolicyGrammar {
         }
     }
 
-    /// What a revocation of a kind names: `identity`, `instance`, `issuer` or `serial`.
+    /// Parses the subject of a revocation. `kind` is `identity`, `instance`, `issuer` or `serial`.
     package static func revoked(
         _ kind: String, _ text: String, trustDomain: String?
     ) throws(ConfigurationError) -> PolicyRevocation.Subject {
@@ -87,7 +87,7 @@ package enum PolicyGrammar {
         }
     }
 
-    /// Gives an error of the grammar the exit code of wrong use.
+    /// Gives a grammar error the exit code of a usage error.
     package static func stated<Value>(
         _ body: () throws(ConfigurationError) -> Value
     ) throws(CommandError) -> Value {
@@ -100,7 +100,7 @@ package enum PolicyGrammar {
 // MARK: - Values of a file
 
 extension PolicyGrammar {
-    /// One of the names of an enumeration.
+    /// Parses the name of an enumeration's case.
     package static func choice<Choice>(
         _ value: YAMLValue, _ key: String, _ choices: [Choice], _ name: KeyPath<Choice, String>
     ) throws(ConfigurationProblem) -> Choice {

@@ -57,7 +57,7 @@ extension ConfigurationCompiler {
         if case .list(let items) = value.content { items } else { [value] }
     }
 
-    /// By the rows of the workload's own keys.
+    /// Reads a program's image settings with the table rows of the workload's own keys.
     private static func readImage(
         _ values: [String: YAMLValue], of program: YAMLValue, into result: inout WorkloadProgram
     ) throws(ConfigurationProblem) {

@@ -1,4 +1,4 @@
-// A file as people save it: what an editor or a web page adds to its text, and doesn't show.
+// Handles the invisible characters that editors and web pages add to a file.
 //
 // Theory of operation
 //
@@ -69,7 +69,7 @@ package enum SavedText {
     /// The byte-order mark in UTF-8.
     private static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
 
-    /// Of units of several bytes; nil for UTF-8.
+    /// Detects an encoding with multi-byte code units; nil for UTF-8.
     private static func encoding(_ bytes: [UInt8]) -> (name: String, width: Int, isBigEndian: Bool)? {
         let zeros = bytes.prefix(4).map { $0 == 0 }
         if bytes.starts(with: [0xFF, 0xFE, 0, 0]) || zeros == [false, true, true, true] {
@@ -87,7 +87,7 @@ package enum SavedText {
         return nil
     }
 
-    /// Compiles a file's bytes, again with plain spaces where that fails as they are.
+    /// Compiles a file's bytes, and retries with plain spaces if that fails.
     package static func compile<Compiled>(
         _ bytes: [UInt8], _ body: ([UInt8]) throws(ConfigurationFailure) -> Compiled
     ) throws(ConfigurationFailure) -> Compiled {
@@ -99,8 +99,7 @@ package enum SavedText {
         }
     }
 
-    /// The text with a plain space for each other one that stands between the parts of its form; nil for a text
-    /// without any.
+    /// Replaces unusual spaces between syntax elements by plain ones; nil if the text has none.
     package static func withPlainSpaces(_ bytes: [UInt8]) -> [UInt8]? {
         guard let utf8 = try? utf8(bytes), let text = String(validating: utf8, as: UTF8.self) else {
             return nil
@@ -127,7 +126,7 @@ package enum SavedText {
         }
     }
 
-    /// What a page or a word processor has put in place of a plain character.
+    /// Describes a character that a web page or a word processor has put in place of a plain one.
     static func oddity(in text: String) -> String? {
         if text.unicodeScalars.contains(where: isForeignSpace) { return "a space of another kind" }
         let quotes = "\u{201C}\u{201D}\u{201E}\u{2018}\u{2019}\u{201A}"
@@ -145,7 +144,7 @@ package enum SavedText {
         return end.map { String(start[...$0]) } ?? ""
     }
 
-    /// Of no width at all.
+    /// Whether the character has zero width.
     private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
         [0x200B, 0x2060, 0xFEFF].contains(scalar.value)
     }

@@ -1,6 +1,6 @@
 import HostSupport
 
-/// Texts that a shell would put others in place of, and that mesh passes on as they are.
+/// Detects syntax that a shell would expand, but that mesh passes on literally.
 enum ShellText {
     /// Programs that read `$` and `~` themselves.
     private static let interpreters: Set<String> = [
@@ -19,13 +19,13 @@ enum ShellText {
             }
             guard let first = name.first, !first.isNumber else { continue }
             if isBraced, let end = part.firstIndex(of: "}") { return "$\(part[...end])" }
-            // In small letters it is rather a variable of the program's own language.
+            // A lowercase name is more likely a variable of the program's own language.
             if !isBraced, name.allSatisfy({ !$0.isLowercase }) { return "$\(name)" }
         }
         return nil
     }
 
-    /// What the words of a command hold that the program may not expect.
+    /// Warnings about words of a command that the program may not expect.
     static func notes(command: [(word: String, line: Int)]) -> [ConfigurationProblem] {
         guard let first = command.first else { return [] }
         let program = first.word.split(separator: "/").last.map(String.init) ?? ""
@@ -53,7 +53,7 @@ enum ShellText {
         return notes
     }
 
-    /// What only a shell would act upon.
+    /// The part of a word that only a shell would interpret.
     private static func unread(_ word: String, by program: String) -> String? {
         if interpreters.contains(program) { return nil }
         if ["|", "||", "&&", ";", "&", ">", ">>", "<", "2>&1", "2>"].contains(word) { return word }

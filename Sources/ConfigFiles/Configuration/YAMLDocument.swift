@@ -1,4 +1,4 @@
-// One YAML document, as plain values with their lines.
+// A YAML document, as plain values with their lines.
 //
 // Theory of operation
 //
@@ -20,8 +20,8 @@ import Identity
 import Primitives
 import Yams
 
-/// A value of the document, with the line (from 1) where it begins. A class: of a struct that contains
-/// itself, the compiler says at times that it is circular, by the order of the files.
+/// A value of the document, with the line (from 1) where it begins. This is a class because the compiler may reject a recursive
+/// struct as circular, depending on the order of the files.
 package final class YAMLValue {
     package indirect enum Content {
         /// `isPlain`: written without quotes.
@@ -49,7 +49,7 @@ package final class YAMLValue {
         return nil
     }
 
-    /// What it is, and its value where that is short, for an error message.
+    /// The value's kind, and its content if that is short, for an error message.
     package var spelling: String {
         switch content {
         case .text where isNull: "nothing"
@@ -180,7 +180,7 @@ package enum YAMLDocument {
 }
 
 extension ConfigurationProblem {
-    /// What the YAML parser says, in the terms of a config file.
+    /// Translates the YAML parser's error into the terms of a config file.
     package init(_ error: YamlError, in text: String) {
         let lines = text.lines
         if let fence = lines.firstIndex(where: { $0.drop { $0 == " " }.hasPrefix("```") }) {

@@ -1,4 +1,4 @@
-// From a `WorkloadConfiguration` to a config file that says every key.
+// Writes a `WorkloadConfiguration` as a config file that lists every key.
 
 import Workloads
 

@@ -6,9 +6,9 @@ import Workloads
 
 package struct DeviceCatalog {
     private let directories: [String]
-    /// A later one holds over an earlier one.
+    /// A later file overrides an earlier one.
     private var files: [(path: String, content: DeviceFile)] = []
-    /// Of files that can't be read. They matter only where a device is missed.
+    /// Errors of unreadable files. They matter only if a device isn't found.
     private var problems: [String] = []
 
     package static func run(_ names: [String]) -> Never {
@@ -48,7 +48,7 @@ package struct DeviceCatalog {
         return edits
     }
 
-    /// `all` is each device of a kind that has none of that name.
+    /// The name `all` means every device of a kind, unless a device has that name.
     private func devices(called text: String) -> [(name: String, file: Int)] {
         guard case .described(let wanted, let name)? = try? Device(parsing: text) else { return [] }
         var kinds: [String: [String: Int]] = [:]

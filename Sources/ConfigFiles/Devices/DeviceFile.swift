@@ -1,6 +1,7 @@
-// One file of the Container Device Interface, in JSON or YAML: the devices of one kind, and what each needs. Pure.
+// A file of the Container Device Interface, in JSON or YAML: the devices of one kind, and what each needs. Pure.
 //
-// Its hooks are programs for a container engine, and none is run. What those of NVIDIA's toolkit do is done from their arguments.
+// Its hooks are programs for a container engine, and none is run. The hooks of NVIDIA's toolkit are emulated from their
+// arguments.
 
 import HostSupport
 import Workloads
@@ -8,7 +9,7 @@ import Workloads
 struct DeviceFile {
     /// `nvidia.com/gpu`.
     let kind: String
-    /// What each of its devices needs.
+    /// The edits that all devices of the file need.
     private let common: YAMLValue?
     private var devices: [(name: String, edits: YAMLValue?)] = []
 
