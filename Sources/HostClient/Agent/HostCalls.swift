@@ -48,7 +48,7 @@ package final class HostCalls {
 
     deinit { for host in open { end(host) } }
 
-    /// The hosts that have more to say.
+    /// The hosts whose calls are still open.
     package var open: [String] { Array(calls.keys) }
 
     package func start(_ query: HostQuery, at host: String) {
@@ -65,7 +65,7 @@ package final class HostCalls {
         for host in hosts where calls[host] == nil && isAlive(host) { start(query(host), at: host) }
     }
 
-    /// At most one of each host. A call ends with `done` or `failed`.
+    /// Returns at most one event for each host. A call ends with `done` or `failed`.
     package func events(of hosts: [String], milliseconds: Int32 = 100) -> [(host: String, event: Event)] {
         let hosts = hosts.filter { calls[$0] != nil }
         var polled = hosts.map { Poll.Source.input(calls[$0]!.stream.descriptor) }

@@ -32,7 +32,7 @@ package struct HostPeer {
             }
     }
 
-    /// Nil unless the domain stands by this certificate of a host now.
+    /// Nil unless the domain currently trusts this host certificate.
     init?(issuer: Certificate, _ bundle: TrustBundle, revoked: Set<[UInt8]>, at now: WallTime) {
         guard issuer.kind == .issuer, case .host(let host)? = issuer.subject,
             issuer.trustDomain == bundle.trustDomain, now < issuer.notAfter,
@@ -53,7 +53,7 @@ package struct HostPeer {
 package final class HostLink {
     private static let pattern = HandshakePattern(name: "NN", messages: [[.e], [.e, .ee]])
     private static let recordBytes = 60_000
-    /// For one step of the other side, which may copy or sync a whole volume meanwhile.
+    /// The timeout for one step of the other side, which may copy or sync a whole volume meanwhile.
     package static let workSeconds = 3_600
     package static let silenceSeconds = 20
 
@@ -63,7 +63,7 @@ package final class HostLink {
     /// Keeps the workload alive that carries the link.
     private var carrier: AnyObject?
     private let isCaller: Bool
-    /// The peer's issuer's, then its operator's key's.
+    /// The peer's verified certificates: its issuer's, then its operator key's.
     private var proved: [Certificate] = []
 
     /// A job of the agent calls through the `SharedCaller`. Without that, the link gets a workload of its own.
@@ -167,7 +167,7 @@ package final class HostLink {
 
     // MARK: Messages
 
-    /// In records, of which the last one is shorter than the others.
+    /// Sends a message in records, of which the last one is shorter than the others.
     package func send(_ message: [UInt8]) throws {
         for start in stride(from: 0, through: message.count, by: HostLink.recordBytes) {
             let count = min(HostLink.recordBytes, message.count - start)

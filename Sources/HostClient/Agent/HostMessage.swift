@@ -1,4 +1,4 @@
-// What hosts say to each other over a `HostLink`. A request about a volume means all that share a service with it.
+// The messages between hosts on a `HostLink`. A request about a volume covers all volumes that share a service with it.
 
 import HostSupport
 import Placement

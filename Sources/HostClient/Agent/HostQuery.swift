@@ -46,6 +46,6 @@ extension HostQuery {
 extension JSON {
     package var bytes: [UInt8] { Array(description.utf8) }
 
-    /// This entry with the host that told it; the same where that is this one.
+    /// Adds the reporting host to this entry; unchanged for the local host.
     package func from(_ host: String?) -> JSON { host.map { adding(["host": .text($0)]) } ?? self }
 }

@@ -24,7 +24,7 @@ package final class HostSocket {
         workload == caller || workload.hasPrefix("mesh/" + prefix)
     }
 
-    /// At which other hosts call this one: `mesh/agent-HOST`.
+    /// Opens the listener at which other hosts call this one: `mesh/agent-HOST`.
     package init(listeningAs host: String, _ paths: MeshPaths) throws {
         let options = ["--serve", "\(HostSocket.port)", "--accept", HostSocket.caller]
         launch = try HostSocket.awaited {
@@ -33,12 +33,12 @@ package final class HostSocket {
         descriptor = try HostSocket.receive(from: launch.channel, milliseconds: 20_000)
     }
 
-    /// One sidecar for calls to all these hosts.
+    /// Starts a single sidecar for calls to all these hosts.
     package init(calling hosts: [String], _ paths: MeshPaths) throws {
         launch = try HostSocket.awaited { try HostSocket.launchCaller(of: hosts, paths) }
     }
 
-    /// A connection to one of them, which the caller closes. Children of this process may dial, too, and at once.
+    /// A connection to one of the hosts, which the caller closes. Children of this process may dial, too, and at once.
     ///
     /// - Parameter insists: tries again until the time is over, for a host that is just beginning to listen.
     package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
@@ -133,6 +133,6 @@ package final class HostSocket {
 }
 
 extension CommandError {
-    /// Of another host.
+    /// The error for another host that doesn't answer.
     package static let silence = CommandError("it doesn't answer", fix: "see mesh hosts")
 }

@@ -1,4 +1,4 @@
-// One run of a program by order, from this side: its streams, its signals, its end.
+// The client side of a program run inside a workload: its streams, signals and exit.
 //
 // Theory of operation
 //
@@ -29,7 +29,7 @@ package struct OrderedRun {
 
     package init(_ order: ProgramOrder, isInteractive: Bool, at socket: OrdersSocket) throws(CommandError) {
         self.socket = socket
-        // Before the terminal changes: none of them may leave it as it is then.
+        // Take the signals before changing the terminal's mode, so that no signal leaves it changed.
         signals = TakenSignals.descriptor(
             order.hasTerminal
                 ? TakenSignals.ending + [SIGWINCH] : TakenSignals.ending + [SIGUSR1, SIGUSR2])
@@ -82,7 +82,7 @@ package struct OrderedRun {
                 terminal?.passSize()
                 continue
             }
-            // What the keyboard sends is for all that the program has started.
+            // Signals from the keyboard go to the program's whole process group.
             let request = ProgramRequest.signal(signal.number, toGroup: signal.code > 0).encoded()
             mesh_send(socket.descriptor, request, request.count, nil, 0)
         }

@@ -1,4 +1,4 @@
-// The connection to the one instance that is meant: of several the one with the lowest number, else the oldest.
+// The connection to the named instance. Among several, the lowest number wins, else the oldest instance.
 
 import Glibc
 import HostSupport
@@ -7,12 +7,12 @@ import Workloads
 
 package struct OrdersSocket {
     let descriptor: Int32
-    /// As it is named to people.
+    /// The name to display.
     let workload: String
-    /// Whose the workload's programs are.
+    /// The user who owns the workload's programs.
     let owner: UInt32
 
-    /// Goes by the instances' directories, and not by their sidecars, which may just be replaced.
+    /// Searches the instances' directories, and doesn't ask their sidecars, which may be restarting.
     package init(of name: String, in paths: MeshPaths) throws(CommandError) {
         var found: [(instance: Instance, socket: Int32)] = []
         for directory in Instance.directories(in: paths) {

@@ -8,7 +8,7 @@ package enum ProgramFrame: UInt8 {
     case signal
     /// Rows and columns, two bytes each.
     case size
-    /// One frame of input was written, so another may come.
+    /// A frame of input was written, so another may come.
     case taken
     /// The status of wait(2), in two bytes.
     case end

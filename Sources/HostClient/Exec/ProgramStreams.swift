@@ -1,4 +1,4 @@
-// What a program by order has as standard input, output and error, and what stands for it on this side.
+// The standard input, output and error of a program run inside a workload, and their ends in this process.
 
 import CLinuxShims
 import Glibc
@@ -6,11 +6,11 @@ import HostSupport
 import SystemIO
 
 package struct ProgramStreams {
-    /// The program's, in their order.
+    /// The program's standard input, output and error.
     private(set) var program: [Int32] = [-1, -1, -1]
     private(set) var input: StreamRelay?
     private(set) var outputs: [StreamRelay] = []
-    /// Those of `program` that are nobody else's here.
+    /// The descriptors in `program` that were created only for it.
     private var made: [Int32] = []
     private let owner: UInt32
 
@@ -54,10 +54,10 @@ package struct ProgramStreams {
         }
     }
 
-    /// Once the program has them.
+    /// Call this once the program has received its descriptors.
     func close() { for descriptor in made { Glibc.close(descriptor) } }
 
-    /// Pipes and plain files lead nowhere else.
+    /// Pipes and regular files are passed on directly, since they give access to nothing else.
     private static func isHandedOn(_ stream: Int32) -> Bool {
         var status = stat()
         guard fstat(stream, &status) == 0 else { return false }
@@ -68,7 +68,7 @@ package struct ProgramStreams {
         }
     }
 
-    /// Its reading and its writing end.
+    /// Returns a new pipe's read end and write end.
     package static func pipe(owner: UInt32) throws(CommandError) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else {
@@ -88,7 +88,7 @@ package struct ProgramStreams {
 struct StreamRelay {
     private let source: Int32
     private let sink: Int32
-    /// Whether the end of the source is the sink's, too.
+    /// Whether the sink ends when the source does.
     private let endsSink: Bool
     private var waiting: ArraySlice<UInt8> = []
     private var hasEnded = false
@@ -99,12 +99,12 @@ struct StreamRelay {
         self.endsSink = endsSink
     }
 
-    /// Whether there is something to read, while nothing waits.
+    /// Polls the source for input, while no bytes are pending.
     var reading: Poll.Source {
         .input(hasEnded || !waiting.isEmpty ? -1 : source)
     }
 
-    /// Whether the sink takes what waits.
+    /// Polls the sink for room, while bytes are pending.
     var writing: Poll.Source { .output(waiting.isEmpty ? -1 : sink) }
 
     mutating func pass() {
@@ -112,7 +112,7 @@ struct StreamRelay {
         flush()
     }
 
-    /// All that is there, once nothing more is to come.
+    /// Copies the remaining bytes, once no more will be written.
     mutating func drain() {
         while !hasEnded, read() { flush() }
     }

@@ -4,7 +4,7 @@ import Glibc
 import HostSupport
 
 package struct PseudoTerminal {
-    /// What is typed goes in here, and what the program shows comes out.
+    /// The master side: takes typed input, and yields the program's output.
     package let own: Int32
     package let programs: Int32
 

@@ -9,15 +9,15 @@ import SystemIO
 import Workloads
 
 package struct ForwardLaunch {
-    /// Of `mesh-launch`.
+    /// The process id of `mesh-launch`.
     package let process: pid_t
-    /// To the launcher: sockets go there, and a byte comes when it is ready and for each client that wasn't served.
+    /// The channel to the launcher, which takes sockets, and sends a byte when it is ready and for each unserved client.
     package let channel: Int32
-    /// What `mesh-launch` complains of.
+    /// The standard error of `mesh-launch`.
     package let errorOutput: Int32
     private let lines: [(port: ForwardedPort, line: Publication)]
 
-    /// Starts it in a process group of its own: what the terminal sends is for `mesh forward`, which sees to its end.
+    /// Starts the launcher in its own process group: the terminal's signals are for `mesh forward`, which then stops it.
     package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths)
         throws(CommandError)
     {
@@ -88,7 +88,7 @@ package struct ForwardLaunch {
             if polled[1].isReady { said += drainStandardError() }
             guard polled[0].isReady else { continue }
             if recv(channel, &buffer, buffer.count, 0) > 0 { return }
-            // Its end is closed before the last output are read.
+            // The launcher's end of the channel closes before its last output is read.
             _ = ended(within: 5_000)
             throw ForwardLaunch.failure(said + drainStandardError())
         }
@@ -102,7 +102,7 @@ package struct ForwardLaunch {
         return CommandError(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")
     }
 
-    /// What was complained of since the last call.
+    /// The launcher's error output since the last call.
     package func drainStandardError() -> String {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4_096)

@@ -9,9 +9,9 @@ import Workloads
 package struct ForwardedPort: Equatable {
     package let callee: WorkloadName
     package let calleePort: UInt16
-    /// Of this host.
+    /// The listening address on this host.
     package let address: IPAddress
-    /// Nil for the first free one from the callee's on.
+    /// Nil for the first free port, counting up from the callee's.
     fileprivate(set) var port: UInt16?
 
     /// `[[ADDRESS:]PORT:]NAME:PORT`
@@ -39,7 +39,7 @@ package struct ForwardedPort: Equatable {
             self.port = nil
             return
         }
-        // What is left is what `publish` takes, too.
+        // The remainder has the syntax of `publish`.
         let hasPort = last.utf8.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
         let place = (hasPort ? parts : parts + ["\(port.port)"]).joined(separator: ":")
         guard let local = try? Publication(parsing: place), local.port == ServicePort(local.target, .tcp),
@@ -89,7 +89,7 @@ package struct OpenedPort {
         mesh_publish(address.bytes, address.bytes.count, port, 1)
     }
 
-    /// Who may not open low ports gets 8080 for 80.
+    /// A user who may not open low ports gets 8080 for 80.
     private static func firstFree(_ forwarded: ForwardedPort) throws(CommandError) -> (UInt16, Int32) {
         var port = forwarded.calleePort
         while true {
@@ -121,7 +121,7 @@ package struct OpenedPort {
 }
 
 extension OpenedPort {
-    /// One that no port of the host leads to.
+    /// Wraps a listener that isn't bound to a port of the host.
     package init(_ forwarded: ForwardedPort, listener: Int32) {
         self.forwarded = forwarded
         port = 0

@@ -73,7 +73,7 @@ package struct DomainManagers {
         .waits(for: roster)
     }
 
-    /// Nil where a manager answers, or the root is kept offline.
+    /// Advice for a domain without a reachable manager. Nil where a manager answers, or the root is kept offline.
     package var wayOut: String? {
         guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && manages($0) }) else {
             return nil
@@ -93,7 +93,7 @@ package struct DomainManagers {
         return "\(reason) here: mesh hosts remove \(lost) --take-over"
     }
 
-    /// For a host that is no manager.
+    /// Advice for a host that is no manager.
     var advice: String {
         if isRemoved { return "this host was removed; \(DomainManagers.startAtBoot)" }
         if let wayOut { return wayOut }
@@ -120,7 +120,7 @@ package struct DomainManagers {
         _ = node.receive(within: 5)
     }
 
-    /// - Returns: false where the bundle isn't so in time.
+    /// - Returns: false where the bundle doesn't satisfy `isDone` in time.
     package static func wait(_ paths: MeshPaths, seconds: Int, until isDone: (ManagerRoster) -> Bool) -> Bool
     {
         let deadline = monotonicMilliseconds() + seconds * 1000

@@ -9,7 +9,7 @@ import Workloads
 package enum ImageHost {
     package static let prefix = "images-"
 
-    /// As the domain knows this host; nil where it hasn't joined one.
+    /// This host's name in the domain; nil if it hasn't joined one.
     package static func ownName(_ paths: MeshPaths) -> String? {
         guard let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer, case .host(let host)? = issuer.subject
         else {
@@ -18,7 +18,7 @@ package enum ImageHost {
         return host
     }
 
-    /// Keeps it from now on; a host that can't does without.
+    /// Makes the image server a managed workload. A failure is ignored.
     package static func begin(_ runner: RunnerClient) {
         let paths = runner.paths
         guard let host = ownName(paths), let name = try? WorkloadName(namespace: "mesh", name: prefix + host),
@@ -41,12 +41,12 @@ package enum ImageHost {
         _ = try? runner.ask(.keep(spec.encoded(), restarts: false))
     }
 
-    /// Those that this host has kept, under whichever name it had.
+    /// This host's managed image servers, under any of its present or former names.
     package static func kept(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
         try runner.list().map(\.workload).filter { $0.namespace == "mesh" && $0.name.hasPrefix(prefix) }
     }
 
-    /// How its workload starts it; a hidden subcommand.
+    /// The hidden subcommand by which the workload starts the server.
     package static let subcommand = "image-server"
 
     package static let port: UInt16 = 5_000

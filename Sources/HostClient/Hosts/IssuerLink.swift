@@ -38,7 +38,7 @@ package enum IssuerLink {
 }
 
 extension CommandError {
-    /// From words that have what is wrong and what to do, with a semicolon between.
+    /// Parses a text of the form `problem; fix`.
     package init(refusal: String) {
         let parts = refusal.split(separator: ";", maxSplits: 1).map { String($0.drop { $0 == " " }) }
         self.init(parts.first ?? "refused", fix: parts.count > 1 ? parts[1] : "see the node's log")

@@ -1,4 +1,4 @@
-// mesh-node's systemd unit: by it a node that other hosts need is there after a reboot.
+// mesh-node's systemd unit, which brings back a node that other hosts need after a reboot.
 
 import Glibc
 import HostSupport
@@ -11,14 +11,14 @@ package struct NodeUnit {
 
     package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }
 
-    /// Starts the unit, where it is installed and the node is its.
+    /// Starts the unit, where it is installed and responsible for this node.
     func start() -> Bool { isShared || isUsable && unit.control(["--quiet", "start", unit.name]) }
 
-    /// Has it started after each reboot, as far as this user may.
+    /// Enables the unit at boot, as far as this user may.
     ///
     /// - Returns: what is left to be typed, and by whom; nil where nothing is.
     package func enable() -> String? {
-        // A node of other directories is somebody's trial.
+        // A node with custom directories is treated as an experiment.
         guard !hasOwnDirectories, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return "after a reboot, have this host's start run: mesh-node"

@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 package enum OperatingHosts {
-    /// What helps on a host that lacks an operator's or a policy key.
+    /// Advice for a host that lacks an operator's or a policy key.
     ///
     /// - Parameter subcommand: by which a key is made here, and signed where the root is.
     package static func advice(_ paths: MeshPaths, or subcommand: String) -> String {
@@ -71,7 +71,7 @@ package enum OperatingHosts {
         ]
     }
 
-    /// Where the root is kept offline.
+    /// The finding for a domain whose root is kept offline.
     private static func operators(among hosts: [KnownHost]) -> Finding {
         let able = hosts.filter(\.mayOperate)
         guard able.count < 2 else {

@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 package enum OriginalHost {
-    /// Where it answers; nil where it doesn't.
+    /// The endpoint at which the original host answers; nil if it doesn't.
     package static func place(of label: BackupLabel) throws(CommandError) -> Endpoint? {
         let identity = label.identity
         let credential = Credential(

@@ -43,7 +43,7 @@ package struct RunningNode {
         }
     }
 
-    /// In a session of its own, and with nothing of this process that a later launch would miss.
+    /// Starts the node in a session of its own, and with nothing of this process that a later launch would miss.
     private static func start(_ directories: MeshDirectories) throws(CommandError) {
         // Directories that were named by options are the node's, too.
         if let directory = directories.runtimeDirectory { setenv("MESH_RUNTIME_DIR", directory, 1) }
@@ -66,7 +66,7 @@ package struct RunningNode {
         }
     }
 
-    /// As mesh-launch gives it to a node: by which directories and programs are found, and mesh's own.
+    /// The environment that mesh-launch gives a node: variables that locate directories and programs, and mesh's own.
     private static func environment() -> [String] {
         let kept = [
             "HOME", "PATH", "LANG", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
@@ -117,7 +117,7 @@ package struct RunningNode {
         }
     }
 
-    /// Has the node let in who knows the secret. It listens once it has a certificate.
+    /// Tells the node to admit a host that knows the secret. The node listens once it has a certificate.
     package func expect(_ secret: InvitationSecret, for duration: MonotonicTime.Duration) throws(CommandError)
     {
         let deadline = monotonicMilliseconds() + 10_000

@@ -14,7 +14,7 @@ package enum HeldPolicy {
         try all(paths).standing.first
     }
 
-    /// Also those that stand beside it, since they were signed on hosts that hadn't heard of each other.
+    /// Includes concurrent policies, which were signed on hosts that hadn't heard of each other.
     package static func all(_ paths: MeshPaths) throws(CommandError) -> [SignedPolicy] {
         guard let files = try TrustFiles(paths) else { return [] }
         var policies: [SignedPolicy] = []
@@ -22,7 +22,7 @@ package enum HeldPolicy {
             let bytes = try FileContent.read(path, atMost: Limits.policyBytesMaximum + 1)
             do throws(PolicyError) {
                 let policy = try SignedPolicy(canonical: bytes)
-                // A removed manager has signed it, and the policy that removes that one is on its way.
+                // A removed manager has signed it, and the policy that removes that manager is on its way.
                 if files.bundle.isCutOff(policy.certificate) { continue }
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
@@ -35,15 +35,15 @@ package enum HeldPolicy {
         return policies
     }
 
-    /// What all of them say together, to judge by.
+    /// All held policies, merged and compiled for decisions.
     package static func compiled(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try all(paths)
         guard let first = policies.first, let document = PolicyDocument.joined(policies) else { return nil }
         return CompiledPolicy(document, head: first.head)
     }
 
-    /// Of issuers, operators and policy keys. What can't be read revokes nothing: whoever follows what is signed here
-    /// decides by its own.
+    /// The revoked keys of issuers, operators and policies. An unreadable policy revokes nothing: receivers of anything signed
+    /// here check it against their own.
     package static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
         paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,

@@ -1,4 +1,4 @@
-// One question to mesh-node, over its topics socket.
+// A single query to mesh-node, over its topics socket.
 
 import HostSupport
 import Identity
@@ -26,7 +26,7 @@ package struct NodeQuery: ~Copyable {
         self.connection = connection
     }
 
-    /// Sends a message; a node that has gone meanwhile shows in the reading that follows.
+    /// Sends a message. If the node has gone, the next read reports that.
     package func send(_ message: ClientMessage) { connection.send(message.encoded()) }
 
     /// The next message, within `seconds`.
@@ -58,7 +58,7 @@ package struct NodeQuery: ~Copyable {
 }
 
 extension KnownHosts {
-    /// As this host's node has written them, by their names.
+    /// The hosts that this host's node has saved, by name.
     package static func saved(_ paths: MeshPaths) -> [String: KnownHost] {
         let bytes = try? FileContent.read(paths.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
         return bytes.flatMap { try? KnownHosts(canonical: $0) }?.hosts ?? [:]

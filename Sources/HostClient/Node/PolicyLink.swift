@@ -1,4 +1,4 @@
-// A conversation with the node about policies: its head is stated, the node asks for what it lacks.
+// Exchanges policies with the node: this side states a policy's head, and the node requests what it lacks.
 
 import Glibc
 import HostSupport
@@ -26,7 +26,7 @@ package struct PolicyLink: ~Copyable {
         }
         try KeyFiles.makeDirectory(paths.policyDirectory)
         try KeyFiles.replace(paths.policyFile, policy.encoded)
-        // One that started meanwhile may have read what was there before.
+        // A node that started meanwhile may have read the previous policy.
         guard let link = try PolicyLink(paths) else { return false }
         try link.hand(over: policy)
         return true
@@ -46,7 +46,7 @@ package struct PolicyLink: ~Copyable {
             case .message(.policy(.request(policy.head, let offset))): send(policy, from: Int(offset))
             case .message(.refused(let reason)):
                 throw CommandError("the node refuses the policy: \(reason)", fix: "nothing has changed")
-            // What it was about to say to us anyhow.
+            // Skip unrelated messages from the node.
             case .message: continue
             case .end, .silence, .malformed:
                 throw CommandError(
@@ -74,7 +74,7 @@ package struct PolicyLink: ~Copyable {
     /// Sends a beacon. False where the node has gone.
     package func send(beacon: [UInt8]) throws(CommandError) -> Bool {
         client.send(.policy(.beacon(beacon)))
-        // An answer to the question behind it says that the beacon was read.
+        // The answer to a following status request confirms that the beacon was read.
         client.send(.status)
         while true {
             switch client.receive(within: 5) {

@@ -6,16 +6,16 @@ import Placement
 import Primitives
 import Workloads
 
-/// One workload as a file wants it.
+/// A workload as a file specifies it.
 package struct AppliedWorkload {
     /// Without the config, until `spec` puts that in.
     package var spec: WorkloadSpec
     package var configuration: WorkloadConfiguration
-    /// What can't be had as it stands there, a line each.
+    /// Notes on settings that can't be applied as written, a line each.
     package var notes: [ConfigurationProblem] = []
-    /// What a service of a compose file has to have before it can start.
+    /// The prerequisites for starting a service of a compose file.
     package var compose: ComposeWorkload?
-    /// Its health isn't to be asked for, not even by what its image says.
+    /// Disables health checks, including the image's own.
     package var isUnchecked = false
     /// A secret or config that mesh has written for it has another content than the file gives it now.
     package var hasStaleFiles = false
@@ -36,7 +36,7 @@ package struct AppliedWorkload {
         self.generatedVolumes = generatedVolumes
     }
 
-    /// Its named volumes that hold data, as `NAMESPACE/NAME`.
+    /// The workload's named volumes that hold data, as `NAMESPACE/NAME`.
     package var dataVolumes: [String] {
         configuration.namedVolumes { volume in
             if case .named(let name) = volume.source {
@@ -66,12 +66,12 @@ extension AppliedWorkload {
         self.init(spec: spec, configuration: configuration, generatedVolumes: [])
     }
 
-    /// As an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
+    /// The spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
     ///
     /// - Parameter former: the spec whose running programs take this one over; nil where it needs a start of its own.
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
         var (spec, configuration) = (spec, configuration)
-        // It is the order's.
+        // Placement belongs to the order, not to the config.
         configuration.placement = PlacementSettings()
         spec.compiled = configuration.encoded()
         spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
@@ -79,7 +79,7 @@ extension AppliedWorkload {
         return spec
     }
 
-    /// A hash of all that only a new start changes, in its canonical form.
+    /// A hash of the canonical form of all settings that need a restart to change.
     private var launchVersion: UInt64 {
         var fixed = configuration
         let plain = WorkloadConfiguration(workload: configuration.workload)
@@ -96,7 +96,7 @@ extension AppliedWorkload {
 }
 
 extension WorkloadSpec {
-    /// For the domain. Every host may read mesh's own specs.
+    /// Salts a spec for the domain. mesh's own specs get no salt, since every host may read them.
     package func salted() throws -> WorkloadSpec {
         guard saltLine.isEmpty, !IdentityPattern.meshOwn.matches(workload) else { return self }
         var spec = self

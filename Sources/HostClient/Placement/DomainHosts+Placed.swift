@@ -1,4 +1,4 @@
-// What all hosts of the domain are to run, whoever runs it now.
+// Queries about the workloads that the domain is to run, on whichever host.
 
 import HostSupport
 import Identity

@@ -12,7 +12,7 @@ extension DomainHosts {
         case failed(String, fix: String)
     }
 
-    /// A wait that takes longer is told, with its reason.
+    /// A wait that takes longer is reported, with its reason.
     static let silentMilliseconds = 2_000
     /// The time that other hosts have to answer an order, before their answers count.
     private static let answerMilliseconds = 1_500
@@ -85,7 +85,7 @@ extension DomainHosts {
         return .failed(what + data, fix: "see mesh logs \(name)")
     }
 
-    /// Until no living host has an instance of these.
+    /// Waits until no living host has an instance of these workloads.
     package func waitUntilEnded(_ names: [WorkloadName]) throws(CommandError) {
         try runner.wait(deadline: nil) { () throws(CommandError) in
             try !all().contains { host in
@@ -127,7 +127,7 @@ extension DomainHosts {
             "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
     }
 
-    /// One of this host's own workloads may need one of the domain's.
+    /// A workload of this host alone may depend on a workload of the domain.
     package func resolved(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
         guard scope == .host, case .need(let need, .unknown) = waitReason,
             let domain = try? DomainHosts(runner)

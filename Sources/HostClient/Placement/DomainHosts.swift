@@ -19,7 +19,7 @@ package struct DomainHosts {
     package let scope: OrderScope
     /// Nil where this host has none; its own orders need none.
     package let key: OperatorKey?
-    /// Whether this command has had the host take part.
+    /// Whether this command made the host begin to take part in the domain.
     private var hasJustBegun = false
 
     /// This host alone, with the orders that are for no other.
@@ -69,7 +69,7 @@ package struct DomainHosts {
         }
     }
 
-    /// A placer that knows what this host's does, for questions.
+    /// A placer with the same knowledge as this host's, for queries.
     package func view() throws(CommandError) -> HostPlacer {
         HostPlacer(viewing: try placed(), try all().map { ($0.hostStatus, $0.isAlive) })
     }
@@ -100,7 +100,7 @@ package struct DomainHosts {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
         order.subject = subject.continuingLease(of: last?.spec)
-        // It follows the last one and that one's fallback, whatever the clocks of the hosts say.
+        // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         let host = ImageHost.ownName(runner.paths)
         order.origin = host.map { PlacementOrder.Origin(host: $0, after: last) }
@@ -133,7 +133,7 @@ package struct DomainHosts {
         return found.count == 1 ? found.first : nil
     }
 
-    /// Until this host knows what the others say: a moment after it has begun to take part.
+    /// Waits until this host has heard from the others, shortly after it begins to take part.
     package func waitUntilHeard() throws(CommandError) {
         let deadline = monotonicMilliseconds() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !all().isEmpty }
@@ -148,7 +148,7 @@ package struct DomainHosts {
         Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
     }
 
-    /// As the node knows them; none where it doesn't answer.
+    /// The other hosts that the node knows; empty if it doesn't answer.
     func otherHosts() -> [KnownHost] {
         ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
@@ -156,7 +156,8 @@ package struct DomainHosts {
     /// How long a busy host may take to begin its part of the domain's state.
     static let beginningMilliseconds = 30_000
 
-    /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
+    /// Without this wait, the first work would all go to the hosts that are heard first. Some hosts may take no part, and are
+    /// never heard.
     private func waitForOthers() throws(CommandError) {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
@@ -164,13 +165,13 @@ package struct DomainHosts {
         try runner.wait(deadline: deadline) { () throws(CommandError) in try all().count > expected }
     }
 
-    /// This host's runner's, where it runs and takes part; nothing is started for it.
+    /// The domain's hosts, if this host's runner is running and takes part. Starts no runner.
     package static func running(_ paths: MeshPaths) -> DomainHosts? {
         guard let runner = try? RunnerClient(paths) else { return nil }
         return try? DomainHosts(runner)
     }
 
-    /// The domain's, or this host alone where it is in none.
+    /// The domain's hosts, or this host alone where it is in none.
     package static func needed(_ directories: MeshDirectories) throws -> DomainHosts {
         let runner = try RunnerClient.started(directories)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)

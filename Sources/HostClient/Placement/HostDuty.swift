@@ -19,7 +19,7 @@ package enum HostDuty {
         try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
-    /// What runs there; of a host that doesn't answer, what runs nowhere else.
+    /// The workloads that run on a host. For a host that doesn't answer, only those that run nowhere else.
     package static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         let claims = try claims(of: host, hosts)
         guard try !isAlive(host, hosts) else {

@@ -12,7 +12,7 @@ package struct OperatorKey {
     package let certificate: Certificate
     let bundle: TrustBundle
 
-    /// Nil where this host has none. One that has the root's key makes one by itself, for all names.
+    /// Nil where this host has none. A host that has the root's key makes one by itself, for all names.
     package static func own(_ paths: MeshPaths) throws -> OperatorKey? {
         guard let files = try TrustFiles(paths) else { return nil }
         let revoked = HeldPolicy.revokedKeyIDs(paths)
@@ -43,7 +43,7 @@ package struct OperatorKey {
         return OperatorKey(key: key, certificate: certificate, bundle: bundle)
     }
 
-    /// This host's, made where it is missing or was revoked.
+    /// This host's key pair, created if it is missing or was revoked.
     package static func pair(_ paths: MeshPaths) throws -> SigningKeyPair {
         try KeyFiles.makeDirectory(paths.policyKeyDirectory)
         if FileStatus(paths.placementKeyFile) != nil {
@@ -86,7 +86,7 @@ package struct OperatorKey {
             .signed(by: key, certificate: certificate)
     }
 
-    /// The same order in the place of one that another key has signed, and no later than that takes.
+    /// Signs an order of another key again, to replace it. Its time advances no more than necessary.
     package func signedAgain(_ order: PlacementOrder) -> [UInt8] {
         order.signedAgain(by: key, certificate: certificate, in: bundle)
     }

@@ -1,4 +1,4 @@
-// The placer's answers, in words. Nothing is decided by these.
+// The placer's answers as text for users. No decision depends on these texts.
 
 import HostSupport
 import Identity
@@ -6,7 +6,7 @@ import Placement
 import Workloads
 
 extension HostAnswer {
-    /// Behind the host's name: `runs shop/web`, `may not have it: it is drained`.
+    /// The text after the host's name: `runs shop/web`, `may not have it: it is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
     private var verdictWording: String {
@@ -59,9 +59,9 @@ extension BudgetWait {
 }
 
 extension Setback {
-    /// Behind the workload's name.
+    /// The text after the workload's name.
     ///
-    /// - Parameter host: that tells of it; nil where there is one alone.
+    /// - Parameter host: the reporting host; nil if there is only one.
     package func wording(on host: String?) -> String {
         let place = host.map { "on \($0) " } ?? ""
         let back = "; the former version is back"
@@ -96,7 +96,7 @@ extension DomainHosts {
         }
     }
 
-    /// Behind `waits`: `for shop/db to be healthy, which is starting`.
+    /// The text after `waits`: `for shop/db to be healthy, which is starting`.
     package func wording(of waitReason: WaitReason) throws(CommandError) -> String {
         switch waitReason {
         case .need(let need, let state):

@@ -28,7 +28,7 @@ package struct StoredAlerts {
         hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false
     }
 
-    /// What keeps alerts from being sent, now or after the loss of a host.
+    /// Problems that keep alerts from being sent, now or after the loss of a host.
     package func findings(_ hosts: DomainHosts?, isRunning: Bool) -> [Finding] {
         guard !settings.receivers.isEmpty else { return [] }
         guard isRunning else {
@@ -99,7 +99,7 @@ package struct StoredAlerts {
 }
 
 extension Trouble {
-    /// For a list of them.
+    /// The alert as a line of a list.
     package var line: String { Table.visible("\(title)\(name.isEmpty ? "" : " on \(host)"): \(text)") }
 }
 

@@ -6,7 +6,7 @@ import Primitives
 import Workloads
 
 extension Instance {
-    /// How its programs are, where it has several.
+    /// The statuses of an instance's programs, if it has several.
     package static func programs(ofLauncher launcher: Int32, in paths: MeshPaths) -> [ProgramStatus] {
         let bytes = directory(ofLauncher: launcher, in: paths).flatMap { directory in
             try? FileContent.read(directory + "/" + MeshPaths.programsName, atMost: 1 << 16)
@@ -18,7 +18,7 @@ extension Instance {
         directories(in: paths).first { launch(in: $0)?.process == UInt64(launcher) }
     }
 
-    /// Its launcher, and when that began, in milliseconds since 1970.
+    /// The instance's launcher process and its start time, in milliseconds since 1970.
     static func launch(in directory: String) -> (process: UInt64, begun: UInt64)? {
         guard let record = try? FileContent.read(directory + "/launch", atMost: 4096),
             let fields = try? CBORFields(array: CBOR(canonical: record)), let process = fields[0]?.asUnsigned

@@ -8,7 +8,7 @@ import Workloads
 package enum ReservedNamespace {
     private static let risk = "every host may run its workloads, and read their secrets and data"
 
-    /// A line for each file that names it.
+    /// A problem for each file that uses the reserved namespace.
     package static func problems(of workloads: [AppliedWorkload]) -> [ConfigurationProblem] {
         var files: Set<String> = []
         return workloads.map(\.spec).filter {
@@ -22,7 +22,7 @@ package enum ReservedNamespace {
         }
     }
 
-    /// Users' workloads in it. mesh's own come from no file, or open the ports of another workload.
+    /// Users' workloads in the reserved namespace. mesh's own come from no file, or open the ports of another workload.
     ///
     /// - Parameter sources: the file of each workload.
     package static func intruders(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
@@ -50,7 +50,7 @@ package enum ReservedNamespace {
 }
 
 extension WorkloadName {
-    /// Whether lists leave it out.
+    /// Whether listings omit this workload.
     package func isHidden(besides intruders: Set<WorkloadName>) -> Bool {
         IdentityPattern.meshOwn.matches(self) && !intruders.contains(self)
     }

@@ -8,10 +8,10 @@ import SystemIO
 import Workloads
 
 package final class RunnerClient {
-    /// Once the runner serves: its first start may have moved the runtime directory (`MeshPaths`).
+    /// The paths as of when the runner serves: its first start may have moved the runtime directory (`MeshPaths`).
     package let paths: MeshPaths
     private let connection: FrameConnection
-    /// By their requests; nil while each request goes to the runner.
+    /// Cached answers, by request; nil while each request goes to the runner.
     private var answers: [[UInt8]: RunnerAnswer]?
 
     /// Nil where no runner runs.
@@ -42,12 +42,12 @@ package final class RunnerClient {
         return client
     }
 
-    /// Nil where no runner runs. One of an earlier release is ended first; its programs go on, and the next one finds them.
+    /// Nil where no runner runs. A runner of an earlier release is ended first; its programs go on, and the next one finds them.
     private static func current(_ paths: MeshPaths) throws(CommandError) -> RunnerClient? {
         guard let client = try RunnerClient(paths) else { return nil }
         let process = client.connection.peer
         client.connection.send(RunnerRequest.own(.orderAfter("~")).encoded())
-        // It hangs up at a request that it doesn't know.
+        // An earlier release's runner hangs up at a request that it doesn't know.
         guard client.connection.receive(within: 30) == .end else { return client }
         guard let process, let again = try RunnerClient(paths), (try? again.list()) != nil else { return nil }
         kill(process, SIGTERM)
@@ -74,7 +74,7 @@ package final class RunnerClient {
         return client
     }
 
-    /// The runner where something is kept, if only on the disk; nil where nothing is.
+    /// Connects to the runner if there are managed workloads, even if only on the disk; nil otherwise.
     package static func connectIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
         -> RunnerClient?
     {

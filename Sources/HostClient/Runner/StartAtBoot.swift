@@ -1,4 +1,4 @@
-// What starts mesh-runner after a reboot: its systemd unit, where it is enabled.
+// The systemd unit that, if enabled, starts mesh-runner after a reboot.
 
 import CLinuxShims
 import Glibc
@@ -10,9 +10,9 @@ package struct StartAtBoot {
 
     package init() {}
 
-    /// What is to be done for the workloads to come back; nil where nothing is.
+    /// The steps needed for workloads to return after a reboot; nil if there are none.
     package var advice: String? {
-        // A runner of other directories is somebody's trial.
+        // A runner with custom directories is treated as an experiment.
         guard !hasOwnDirectories else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return "they come back after a reboot where this host's start runs: mesh-runner --detach"

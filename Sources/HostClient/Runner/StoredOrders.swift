@@ -18,7 +18,7 @@ package enum StoredOrders {
             ?? WorkloadSpec.kept(name, in: paths)
     }
 
-    /// Whether the domain's order about it is by this host's operator's key.
+    /// Whether this host's operator key signed the domain's order for the workload.
     package static func isSignedHere(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
         let file = paths.orderFile(PlacementOrder.key(of: name), .domain)
         guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
@@ -30,7 +30,7 @@ package enum StoredOrders {
     /// The images of all standing orders, of their predecessors, and of this host's instances.
     package static func images(in paths: MeshPaths) -> [ImageDigests] { versions(in: paths).map(\.images) }
 
-    /// The specs of the same.
+    /// The specs of all standing orders, of their predecessors, and of this host's instances.
     package static func versions(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
             let key = PlacementOrder.key(of: name)
@@ -41,7 +41,7 @@ package enum StoredOrders {
         }
     }
 
-    /// Of all workloads, also of those that an earlier release keeps without an order.
+    /// The specs of all workloads, also of those that an earlier release keeps without an order.
     package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
         var specs: [WorkloadName: WorkloadSpec] = [:]
         for namespace in entries(of: paths.managedDirectory) {
@@ -61,7 +61,7 @@ package enum StoredOrders {
 }
 
 extension WorkloadSpec {
-    /// The one that the first instance on this host follows; nil where there is none.
+    /// The spec that the first instance on this host follows; nil where there is none.
     package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         let path = paths.managedDirectory(workload) + "/wish"
         guard let bytes = try? FileContent.read(path, atMost: Limits.runnerFrameBytesMaximum),
@@ -70,7 +70,7 @@ extension WorkloadSpec {
         return try? WorkloadSpec(canonical: spec)
     }
 
-    /// Its typed config. An earlier release kept the text alone.
+    /// The spec's typed config. An earlier release kept the text alone.
     package func readConfiguration(trustDomain: String? = nil) -> WorkloadConfiguration? {
         typed
             ?? (try? ConfigurationCompiler.compile(configuration, file: source, trustDomain: trustDomain))?

@@ -1,5 +1,4 @@
-// Asking admin sockets. All of them at once: one that hangs must not hide the others, nor cost its
-// timeout once for each.
+// Queries admin sockets concurrently, so that a hanging socket doesn't hide the others, and timeouts don't add up.
 
 import Glibc
 import HostSupport

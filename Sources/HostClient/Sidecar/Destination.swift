@@ -8,7 +8,7 @@ import Workloads
 package enum Destination: Equatable {
     case workload(WorkloadName, ServicePort)
     case outside(host: String, ServicePort)
-    /// To whoever subscribes to it, or to one workload alone.
+    /// A message to all subscribers of a channel, or to a single workload.
     case channel(String, WorkloadName?)
 
     /// `web:8080`, `shop/web:53/udp`, `web.mesh:80`, a name or address outside such as `example.com:443`, or a channel:
@@ -48,7 +48,7 @@ package enum Destination: Equatable {
             }
         }
     }
-    /// Nil where it is none: a workload may be called `channel`, too, and then has a port.
+    /// Nil where the text isn't a channel: a workload may be called `channel`, too, and then has a port.
     private static func channel(_ text: String, namespace: String) throws(CommandError) -> Destination? {
         let prefix = "channel:"
         guard text.hasPrefix(prefix) else { return nil }

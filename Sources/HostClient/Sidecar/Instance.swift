@@ -11,7 +11,7 @@ package struct Instance {
     package let directory: String
     /// The answer to `GET /status`, or why there is none.
     package let status: Result<JSON, AdminFailure>
-    /// By which its number is found.
+    /// Used to look up the instance's number.
     package var paths: MeshPaths?
 
     package init(directory: String, status: Result<JSON, AdminFailure>, paths: MeshPaths? = nil) {
@@ -47,7 +47,7 @@ package struct Instance {
         return bytes.flatMap { try? WorkloadConfiguration(canonical: $0) }
     }
 
-    /// What the command line gave that started it.
+    /// The command-line flags that the instance was started with.
     package var flags: LaunchFlags {
         let path = directory + "/" + MeshPaths.flagsName
         let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum * 2)
@@ -83,14 +83,14 @@ extension Instance {
         return instances.sorted { ($0.workload, $0.shortID) < ($1.workload, $1.shortID) }
     }
 
-    /// Those of ended ones among them.
+    /// The directories of all instances, including ended ones.
     package static func directories(in paths: MeshPaths) -> [String] {
         let own = entries(of: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
         return geteuid() == 0 ? own + ofOtherUsers(paths) : own
     }
 
-    /// Directories of instances that were started with `user: NAME`. They are their users' own, who may put
-    /// there what they like: nothing is followed out of them.
+    /// Directories of instances that were started with `user: NAME`. Those users control their content, so no link in them is
+    /// followed.
     private static func ofOtherUsers(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
         return entries(of: top).flatMap { user -> [String] in
@@ -144,13 +144,13 @@ extension Instance {
         let name = MeshNames.dashed(text)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && id.hasPrefix(name.lowercased()))
-            // A sidecar that is silent tells no more than the beginning.
+            // For a silent sidecar, only the beginning of the id is known.
             || (name.count > id.count && id.count == 16 && name.lowercased().hasPrefix(id))
     }
 }
 
 extension Instance {
-    /// Whose virtual address, or local half of one, this is to the instance: its sidecar keeps the table.
+    /// The workload that this instance sees at a virtual address, or at the local half of one. Its sidecar keeps the table.
     package func workload(at address: String) -> WorkloadName? {
         guard let address = Instance.number(address),
             let bytes = try? FileContent.read(
@@ -166,6 +166,6 @@ extension Instance {
         return inet_pton(AF_INET6, text, &bytes) == 1 ? IPAddress(bytes) : nil
     }
 
-    /// Every address of the network, with the longest names.
+    /// Room for every address of the network, with the longest names.
     private static let addressesBytesMaximum = 16 << 20
 }

@@ -1,6 +1,6 @@
-// Files that hold keys: made for their owner alone, whole or not at all.
+// Files that hold keys: private to their owner, and written atomically.
 //
-// What root writes into the domain of the node of all users is that node's.
+// Files that root writes into the domain of the node shared by all users belong to that node.
 
 import Glibc
 import HostSupport
@@ -70,7 +70,7 @@ package enum KeyFiles {
         }
     }
 
-    /// Whom a new file belongs to: oneself, but in the domain of the node of all users.
+    /// The owner for a new file: the current user, except in the domain of the node that all users share.
     private static func owner(of path: String) -> uid_t {
         guard geteuid() == 0, path.hasPrefix(MeshPaths.systemDomain + "/") else { return geteuid() }
         return FileStatus(MeshPaths.systemDomain)?.owner ?? 0

@@ -1,4 +1,4 @@
-// The trust domain as its files tell of it. None of its keys is ever read here.
+// The trust domain as its files describe it. None of its keys is ever read here.
 
 import Glibc
 import HostSupport
@@ -30,7 +30,7 @@ package struct TrustFiles {
         hasRootKey = FileStatus(paths.rootKeyFile) != nil
     }
 
-    /// The name of one's own trust domain, where it is known.
+    /// The name of this host's trust domain, where it is known.
     package static func ownDomain(_ paths: MeshPaths) -> String? {
         ((try? TrustFiles(paths)) ?? nil)?.bundle.trustDomain
     }

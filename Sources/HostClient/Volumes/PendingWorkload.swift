@@ -1,5 +1,5 @@
-// What the hosts of the domain are to run, and none runs now: since its data lies on a host that is gone, or since it must
-// never run twice. It stays listed until somebody decides.
+// A workload that the domain is to run but no host runs now, because its data is on a host that is gone, or because it must never
+// run twice. It stays listed until an operator decides.
 
 import HostSupport
 import Identity
@@ -8,11 +8,11 @@ import Workloads
 
 package struct PendingWorkload {
     package let workload: WorkloadName
-    /// Its only host; empty where any may have it.
+    /// The only host that may run the workload; empty if any may.
     package let home: String
     /// `its data is on d, which doesn't answer, and was last in use 12m05s ago`
     package let reason: String
-    /// What to do, each with the command for it.
+    /// The possible remedies, each with its command.
     package let advice: [String]
 
     package var text: String {
@@ -33,7 +33,7 @@ package struct PendingWorkload {
     {
         let list = try hosts.placed()
         let known = try hosts.all()
-        // Who hears nobody knows nothing of what runs.
+        // A host that has heard from no other can't know what runs.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
             host.hostStatus.assignments.filter { host.isAlive || $0.value.standing == .completed }.keys
@@ -126,7 +126,7 @@ package struct PendingWorkload {
             + PendingWorkload.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
     }
 
-    /// How it can begin without that host.
+    /// The ways to start the workload without its lost host.
     private static func ways(
         _ work: PlacedList.Work, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
         _ startAtBoot: String

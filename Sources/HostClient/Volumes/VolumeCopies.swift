@@ -16,7 +16,7 @@ package struct VolumeCopies {
             case here
             /// The host doesn't answer.
             case silent
-            /// Somebody has said that it is gone.
+            /// An operator has declared the host gone.
             case off
         }
 
@@ -76,11 +76,11 @@ package struct VolumeCopies {
         self.now = now
     }
 
-    /// The newest one where the workload may run now, besides that of a host.
+    /// The newest copy on a host that may run the workload now, other than `host`.
     package func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
 
-    /// The data with which the workload starts once a person has given its home up, without another word: the newest there is,
-    /// or the newest of the copies that its file asks for.
+    /// The data with which the workload starts once a person has given its home up, without further confirmation: the newest
+    /// there is, or the newest of the copies that its file asks for.
     package func successor(of home: String, isCopied: Bool) -> Copy? {
         guard let copy = living(but: home) else { return nil }
         let isNewest = all.first { $0.host != home || copy.held == nil || !isCopied } == copy
@@ -96,14 +96,14 @@ package struct VolumeCopies {
             ?? "was in use at a time that isn't known"
     }
 
-    /// What to type for it: an age that it still has some minutes later.
+    /// The age to type in order to accept a copy, rounded up so that it still holds some minutes later.
     package func typedAge(of copy: Copy) -> String {
         guard let age = age(of: copy) else { return VolumeCopies.anyAge }
         if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
         return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
     }
 
-    /// Whether a copy isn't older than somebody has typed.
+    /// Whether a copy is within the age that the user typed.
     package func isAccepted(_ copy: Copy, by text: String) throws(CommandError) -> Bool {
         // For an age that nobody knows.
         if text == VolumeCopies.anyAge { return copy.usedAt == nil }

@@ -48,7 +48,7 @@ package struct VolumeGroup {
         return groups
     }
 
-    /// Those of this host's own orders, which have no home, and those of the domain.
+    /// The groups of this host's own orders, which have no home, and those of the domain.
     package static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
         guard let runner = try RunnerClient(paths) else { return [] }
         return try DomainHosts(own: runner).groups() + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
