@@ -1,4 +1,4 @@
-// What another host asks for of images: `GET /blobs/HASH HTTP/1.1`, from a byte on where a part is there already.
+// Another host's request for an image blob: `GET /blobs/HASH HTTP/1.1`, with an offset if it resumes a download.
 
 import Primitives
 import Workloads
@@ -67,7 +67,7 @@ struct BlobRequest: Equatable {
     }
 }
 
-/// How an answer to it begins.
+/// The head of the response to a `BlobRequest`.
 struct BlobAnswer: Equatable {
     let status: Int
     let count: UInt64

@@ -1,5 +1,5 @@
-// `mesh image-server FOLDER`: gives other hosts of the domain what this one has of images, each piece by its hash alone. The
-// program of the workload `mesh/images-HOST`.
+// `mesh image-server DIRECTORY`: serves this host's image blobs to other hosts of the domain, each by its hash alone. The program
+// of the workload `mesh/images-HOST`.
 //
 // Theory of operation
 //

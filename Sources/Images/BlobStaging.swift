@@ -49,7 +49,7 @@ struct BlobStaging {
         guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
     }
 
-    /// Also those of copies that were killed, or still run. A layer gets its name only when it is whole.
+    /// Includes layers of copies that were killed, or still run. A layer gets its name only when it is whole.
     private func keepDownloadedLayers() {
         // Names with a dot are unpacked trees and converted layouts.
         for copy in entries(of: paths.comingImagesDirectory) where !copy.contains(".") {

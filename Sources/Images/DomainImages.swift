@@ -36,7 +36,7 @@ package struct DomainImages {
         self.paths = paths
     }
 
-    /// Brings it into an OCI layout, by the tag `image`.
+    /// Copies the image into an OCI layout, under the tag `image`.
     func copy(_ title: String, into layout: String) throws(CommandError) {
         let blobs = layout + "/blobs/sha256"
         guard mkdir(blobs, 0o700) == 0 || errno == EEXIST else {
@@ -134,7 +134,7 @@ package struct HostCall {
 
     // MARK: Fetching
 
-    /// A piece that is there isn't asked for.
+    /// A blob that is already here isn't requested.
     func fetch(_ hash: String, into blobs: String) throws(CommandError) {
         let location = "\(blobs)/\(hash)"
         guard FileStatus(location) == nil else { return }
@@ -144,7 +144,7 @@ package struct HostCall {
             throw CommandError("\(draft) can't be written: \(errorText(errno))", fix: "check its directory")
         }
         defer { close(file) }
-        // Another pull may be at it.
+        // Another pull may be fetching the same blob.
         flock(file, LOCK_EX)
         guard FileStatus(location) == nil else { return }
         try receive(BlobRequest(hash: hash, start: UInt64(max(0, lseek(file, 0, SEEK_END)))), to: file)

@@ -50,9 +50,9 @@ package struct ImageDocument {
         return value
     }
 
-    // MARK: What it says
+    // MARK: Contents
 
-    /// By the digests of their content, which are the same in every compression.
+    /// The layers, by the digests of their content, which are the same in every compression.
     var layers: Set<String> { Set(configuration["rootfs"]["diff_ids"].list.compactMap(\.text)) }
     var architecture: String { configuration["architecture"].text ?? "" }
     var system: String { configuration["os"].text ?? "linux" }
@@ -90,7 +90,7 @@ package struct ImageDocument {
         return stored
     }
 
-    /// Docker's, whose times are in nanoseconds; nil where there is none.
+    /// Parses Docker's health check, whose times are in nanoseconds; nil where there is none.
     static func healthCheck(_ value: JSON) -> HealthCheck? {
         let words = value["Test"].list.compactMap(\.text)
         guard words.count > 1, words[0] == "CMD" || words[0] == "CMD-SHELL" else { return nil }
@@ -104,7 +104,7 @@ package struct ImageDocument {
         if let duration = duration("StartPeriod") { check.startPeriod = duration }
         if let duration = duration("StartInterval") { check.startInterval = duration }
         if let count = value["Retries"].integer, count > 0 { check.retries = UInt32(clamping: count) }
-        // Images were built for an engine that only tells.
+        // Images were built for an engine that only reports health.
         check.restarts = false
         return check
     }
@@ -123,7 +123,7 @@ package enum ImageProcessor {
             ?? machine
     }()
 
-    /// Whether its programs can run here: its own, or by an emulator that the kernel knows.
+    /// Whether programs of this architecture can run here: natively, or by an emulator that the kernel knows.
     static func runs(_ architecture: String) -> Bool {
         let machines = ["amd64": "x86_64", "arm64": "aarch64", "386": "i386"]
         return architecture.isEmpty || architecture == own || own == "amd64" && architecture == "386"

@@ -7,8 +7,8 @@ import Identity
 import Workloads
 
 extension ImageStore {
-    /// From its registry, or from another host of the domain: that comes first for a launch that was told which image it is
-    /// to run, and else where the registry fails.
+    /// Fetches an image from its registry or from another host of the domain. Hosts are tried first if the launch was told which
+    /// image to run, and otherwise when the registry fails.
     ///
     /// - Parameter ordered: the digests in an order; by default those in a launch's environment.
     package func bringFromAnywhere(
@@ -23,7 +23,7 @@ extension ImageStore {
             others.domain = DomainImages(ordered, paths)
             if others.domain != nil {
                 do throws(CommandError) { return try bring(others, as: name) } catch {
-                    // Another one of that name is here, which will do.
+                    // Another image of that name is here, which will do.
                     guard image(name) == nil else { throw error }
                     why = "; \(error.what)"
                 }

@@ -7,13 +7,13 @@ import Workloads
 package struct ImageSource {
     /// In skopeo's words: `docker://…`, `docker-archive:…`, `oci:…`.
     let reference: String
-    /// For people.
+    /// The name to display.
     let title: String
-    /// Of the registry, where it is one.
+    /// The registry's name, if the source is a registry.
     var registry: String?
-    /// One of this host may speak http.
+    /// A registry on this host may use plain HTTP.
     var isLocal = false
-    /// What logs in to it, in place of the user's own login files.
+    /// The registry's credentials file, used in place of the user's own login files.
     var loginFile: String?
     /// A registry that sends nothing for so many seconds is given up.
     package var timeout = 60
@@ -34,7 +34,7 @@ package struct ImageSource {
 
     // MARK: Copying
 
-    /// Copies it into an OCI layout, by the tag `image`.
+    /// Copies the image into an OCI layout, under the tag `image`.
     package func copy(into layout: String, options: [String] = []) throws(CommandError) {
         if let domain { return try domain.copy(title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
@@ -83,7 +83,7 @@ package struct ImageSource {
             + " \(entries(of: layout + "/blobs/sha256").count)"
     }
 
-    /// Its configuration before skopeo makes it OCI's, which has no health check; null where there is none.
+    /// The image's configuration before skopeo converts it to OCI, which has no health check; null if there is none.
     func originalConfiguration() -> JSON {
         guard domain == nil else { return .null }
         let words =
@@ -96,7 +96,7 @@ package struct ImageSource {
         return JSON(parsing: run.output) ?? .null
     }
 
-    /// Where the host says nothing of signatures, none are asked for.
+    /// If the host has no signature policy, no signatures are required.
     private var policy: [String] {
         let home = getenv("HOME").map { String(cString: $0) } ?? ""
         let files = ["\(home)/.config/containers/policy.json", "/etc/containers/policy.json"]

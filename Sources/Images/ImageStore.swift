@@ -28,7 +28,7 @@ package struct ImageStore {
 
     // MARK: Reading
 
-    /// All that are here, by their names.
+    /// The local images that have a name.
     package func images() -> [StoredImage] { images(in: paths.imageNamesDirectory) }
 
     /// The paths that any image here declares as volumes.
@@ -49,7 +49,7 @@ package struct ImageStore {
         images().first { $0.name == name.full && FileStatus(paths.imageTree($0)) != nil }
     }
 
-    /// Also where its name leads to another one by now.
+    /// Finds an image by digest, even if its name now refers to another.
     package func image(_ name: ImageName, digest: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.full && $0.digest == digest && FileStatus(paths.imageTree($0)) != nil
@@ -64,7 +64,7 @@ package struct ImageStore {
     package func bring(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, takesName: Bool = true
     ) throws(CommandError) -> StoredImage {
-        // What the image says nothing of, its root above all, is readable by its users, whatever this one's habit is.
+        // Paths for which the image gives no mode, above all its root, must be readable whatever the caller's umask is.
         umask(0o022)
         try paths.makeImageDirectories()
         let lock = try lock(LOCK_SH)
@@ -236,7 +236,7 @@ package struct ImageStore {
         return tree >= 0 && flock(tree, LOCK_EX | LOCK_NB) < 0
     }
 
-    /// Removes what no name leads to any more, and nobody runs; while images come, the next time.
+    /// Removes data that has no name and isn't in use. During a pull, this is left for the next time.
     package func clean() throws(CommandError) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         let lock = try lock(LOCK_EX | LOCK_NB)
@@ -291,7 +291,7 @@ package struct ImageStore {
 
     // MARK: The disk
 
-    /// - Returns: -1 where somebody else has it and `kind` doesn't wait.
+    /// - Returns: -1 where another process holds the lock and `kind` doesn't wait.
     private func lock(_ kind: Int32) throws(CommandError) -> Int32 {
         let path = paths.imagesDirectory + "/lock"
         let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)

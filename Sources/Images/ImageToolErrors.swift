@@ -1,4 +1,4 @@
-// What skopeo and umoci complain of, in words that say what to do.
+// Translates the errors of skopeo and umoci into messages that say what to do.
 
 import Glibc
 import HostSupport
@@ -64,7 +64,7 @@ package enum ImageToolErrors {
 
     /// The last message of a log in the form of `time=… level=… msg="…"`, or the last line.
     package static func lastOutput(_ said: String) -> String {
-        // tar has said before that what was wrong.
+        // tar prints the cause before this closing line.
         let lines = said.split(separator: "\n").filter { !$0.hasSuffix("due to previous errors") }
         guard let line = lines.last.map(String.init) else {
             return "no reason was given"

@@ -1,4 +1,4 @@
-// A user and a password for one pull, which no other process sees: skopeo reads them from a file that goes at once.
+// A user and a password for one pull, which no other process sees: skopeo reads them from a file that is removed at once.
 
 import Glibc
 import HostSupport

@@ -1,4 +1,4 @@
-// The images in a file or directory that some tool has written, known by what lies in it.
+// The images in a file or directory that some tool has written, with the format detected from its content.
 
 import Glibc
 import HostClient
@@ -14,7 +14,7 @@ package struct SavedImages {
     }
 
     package private(set) var images: [Image] = []
-    /// A link to it, whose name has no colon; skopeo takes what stands behind one for something else.
+    /// A link to the source whose name has no colon, since skopeo treats a colon as a separator.
     private let link: String
 
     /// - Parameter path: `-` for standard input.
@@ -56,7 +56,7 @@ package struct SavedImages {
         }
     }
 
-    // MARK: What it is
+    // MARK: Detecting the format
 
     private func find(titled title: String) throws(CommandError) -> [Image] {
         func source(_ location: String) -> ImageSource { ImageSource(reference: location, title: title) }

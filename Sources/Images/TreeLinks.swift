@@ -12,7 +12,7 @@ import Glibc
 import HostSupport
 
 package struct TreeLinks {
-    /// How `ImageStore` starts it; a hidden subcommand.
+    /// The hidden subcommand that `ImageStore` starts.
     static let subcommand = "image-links"
     /// cron and mail servers refuse their files there if those have several links.
     private static let unlinked: Set<String> = ["/etc", "/var/spool", "/var/mail"]
@@ -85,7 +85,7 @@ package struct TreeLinks {
         }
     }
 
-    /// Extended ones, such as a program's capabilities; nil where they can't be read.
+    /// Extended attributes, such as a program's capabilities; nil where they can't be read.
     private mutating func attributes(of file: Int32) -> [[UInt8]: [UInt8]]? {
         let size = buffers.0.count
         let count = mesh_list_attributes(file, &buffers.0, size)
