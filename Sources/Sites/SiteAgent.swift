@@ -1,4 +1,4 @@
-// A host's part in serving sites. The volume agent keeps it running while any order has one.
+// A host's part in serving sites. The volume agent keeps it running while any order has a site.
 //
 // Theory of operation
 //
@@ -26,7 +26,7 @@ package final class SiteAgent {
     private var status = SiteStatus()
     private var written: SiteStatus?
 
-    /// Whether there are sites, or a server is left of them.
+    /// Whether there are sites, or a server remains from former ones.
     package static func isNeeded(_ paths: MeshPaths) -> Bool {
         if StoredOrders.order(PlacementOrder.key(of: .sites), .host, in: paths) != nil { return true }
         guard let runner = try? RunnerClient(paths) else { return false }
@@ -56,7 +56,7 @@ package final class SiteAgent {
                     plansAt = now + 30_000
                 }
                 try reconcile(runner, at: now)
-                // Without sites its questions would keep an idle runner alive.
+                // Without sites the agent's queries would keep an idle runner alive.
                 let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : 3_000
                 seen = stamps
                 nextCheckAt = now + pause

@@ -91,7 +91,8 @@ package struct SitePlan {
         closures = all.filter(\.site.isGuarded).compactMap(closure)
     }
 
-    /// For the names of a route that aren't served by it. Another workload that has the very same address keeps it.
+    /// The closed route for those names of a route that it doesn't serve. Another workload that has the very same address keeps
+    /// it.
     private func closure(of route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.closed)
         closure.site.names.removeAll { name in
@@ -153,7 +154,7 @@ package struct SitePlan {
 }
 
 extension SitePlan {
-    /// By the orders that the runner has.
+    /// Builds the plan from the runner's orders.
     init(_ runner: RunnerClient) throws {
         let (routes, isWanted) = try SitePlan.standing(runner)
         let own = HostPeer.own(runner.paths)
@@ -161,7 +162,7 @@ extension SitePlan {
         self.isWanted = isWanted
     }
 
-    /// The domain's come first, each scope by the names of its workloads.
+    /// The domain's routes come first. Each scope is sorted by workload name.
     package static func standing(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
         var routes = [Route]()
         var isWanted = false

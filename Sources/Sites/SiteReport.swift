@@ -9,7 +9,7 @@ import Workloads
 package struct SiteReport {
     package enum State: Equatable {
         case served
-        /// It is served, but that will end unless somebody acts.
+        /// The site is served, but will fail unless an operator acts.
         case endangered(CommandError)
         case waiting
         case stopped
@@ -116,9 +116,9 @@ package struct SiteReport {
         }
     }
 
-    /// Has the certificates of these rows ordered now, whatever pause follows from their failures.
+    /// Requests the certificates of these rows now, skipping any backoff.
     ///
-    /// - Parameter isForced: also those that are good.
+    /// - Parameter isForced: renews valid certificates too.
     package func request(_ rows: [Row], isForced: Bool) throws {
         let orders = Set(rows.map { plan.subject(of: $0.name) }).compactMap { CertificateOrder($0, in: plan) }
         try store.add(
@@ -129,7 +129,7 @@ package struct SiteReport {
             })
     }
 
-    /// Until none of the chosen rows waits and the other hosts have its certificate, or the time is over.
+    /// Waits until none of the chosen rows waits and the other hosts have its certificate, or the time is over.
     ///
     /// - Parameter grace: a problem is believed only after this time.
     package mutating func wait(grace: Int, timeout: Int, for isChosen: (Row) -> Bool) throws -> [Row] {

@@ -1,4 +1,4 @@
-// The file in which a host's `SiteAgent` tells commands and other hosts how far it is.
+// The file in which a host's `SiteAgent` reports its progress to commands and other hosts.
 
 import HostClient
 import HostSupport
@@ -23,14 +23,14 @@ package struct SiteStatus: Equatable {
     /// Why no host orders certificates, and why this one signs none by the domain's own authority.
     var orderProblem: CommandError?
     var signingProblem: CommandError?
-    /// By the ports that can't be opened, as `80/tcp`.
+    /// The errors of ports that can't be opened, as `80/tcp`.
     var blocked: [String: CommandError] = [:]
     /// The problems of other hosts, by their names.
     package var others: [String: CommandError] = [:]
 
     init() {}
 
-    /// One line for other hosts; empty where all is well.
+    /// A one-line summary for other hosts; empty where all is well.
     var summary: String {
         (problem ?? signingProblem ?? blocked.min { $0.key < $1.key }?.value)?.description ?? ""
     }

@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 enum SiteTroubles {
-    /// A disk that takes nothing is tried again at the next look.
+    /// A failed write is retried at the next check.
     static func note(_ plan: SitePlan, _ store: SiteStore, _ paths: MeshPaths) {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
         let troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
@@ -32,7 +32,7 @@ enum SiteTroubles {
             guard let order = CertificateOrder(plan.subject(of: name), in: plan),
                 let held = store[.certificate, order.name]
             else { return nil }
-            // Half of the time for its renewal has passed by then, also for one that lasts a few days.
+            // Half of the time for its renewal has passed by then, also for a certificate that lasts a few days.
             end = held.end
             warning = min(warning, (held.end - held.begin) / 6)
             advice = "it wasn't renewed in time"

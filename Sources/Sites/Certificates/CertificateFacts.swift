@@ -12,7 +12,7 @@ package struct CertificateFacts: Equatable {
     private typealias Element = (tag: UInt8, content: ArraySlice<UInt8>)
     private static let alternativeNames: [UInt8] = [0x55, 0x1D, 0x11]
 
-    /// Of the first certificate in the text.
+    /// Parses the first certificate in the text.
     package init?(pem: String) {
         guard let bytes = CertificateFacts.block("CERTIFICATE", in: pem) else { return nil }
         self.init(der: bytes)

@@ -1,4 +1,4 @@
-// One run of lego, which obtains the certificate of one name from an ACME authority (RFC 8555).
+// A run of lego, which obtains the certificate of one name from an ACME authority (RFC 8555).
 //
 // The answer to an HTTP challenge is `TOKEN.THUMBPRINT`, and the thumbprint belongs to the domain's account. So every host's
 // Caddy answers every challenge by one fixed rule, and it doesn't matter which host the authority reaches.
@@ -15,7 +15,7 @@ package struct CertificateOrder {
     let site: Site
     let directory: String
 
-    /// After each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour.
+    /// The pause after each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour.
     private static let pauses = [10, 60, 300, 1_200, 3_600]
     private static let timeoutMilliseconds = 900_000
 
@@ -42,7 +42,7 @@ package struct CertificateOrder {
         store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settings ? $0 : nil }
     }
 
-    /// Whether it lacks a certificate of its authority, or a new one is due.
+    /// Whether the name lacks a certificate of its authority, or a new one is due.
     func isNeeded(in store: SiteStore, at now: Int) -> Bool {
         guard let held = store[.certificate, name], held.source == directory else { return true }
         return now >= held.renewsAt || store.attempt(for: name)?.isForced == true
@@ -104,7 +104,7 @@ package struct CertificateOrder {
     /// By the problem type that the authority has sent (RFC 8555, 6.7).
     func failure(_ said: String) -> CommandError {
         var line = String(said.split(separator: "\n").last ?? "lego ended without a message")
-        // Its time.
+        // Drop the line's timestamp.
         line = String(line.drop { $0.isNumber || "/: ".contains($0) })
         for secret in site.variables.values where secret.count >= 8 { line.replace(secret, with: "…") }
         let behind = line.firstRange(of: "urn:ietf:params:acme:error:").map { line[$0.upperBound...] } ?? ""

@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 package enum OwnAuthority {
-    /// One certificate has so many names, since each takes a run of openssl.
+    /// The names in one certificate. Names are batched, since each certificate takes a run of openssl.
     private static let namesMaximum = 100
     private static let request = ["req", "-x509", "-new", "-config", "/dev/null"]
     private static let generationShift: UInt64 = 52

@@ -28,7 +28,7 @@ package struct SiteExchange {
     private let store: SiteStore
     private let plan: SitePlan
     private let peer: HostPeer
-    /// Of the sites that both hosts may serve. Either may be unable to read the others.
+    /// The digest of the sites that both hosts may serve. Either may be unable to read the others.
     private let commonDigest: String
 
     private init(with peer: HostPeer, _ paths: MeshPaths) throws {

@@ -1,5 +1,5 @@
-// When a `SiteAgent` exchanges records with which other host: once that has come up, after each change that was made here,
-// before an order, and each hour.
+// Schedules a `SiteAgent`'s exchanges of records with each other host: once that host has come up, after each change that was
+// made here, before an order, and each hour.
 
 import CLinuxShims
 import Glibc

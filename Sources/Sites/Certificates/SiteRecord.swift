@@ -1,4 +1,4 @@
-// One thing that the hosts of a domain share about their sites. Of two records with one id, the higher rank holds.
+// A record that the hosts of a domain share about their sites. Of two records with one id, the higher rank wins.
 
 import Primitives
 
@@ -14,7 +14,7 @@ package struct SiteRecord: Equatable {
     }
 
     let kind: Kind
-    /// Of a site; empty for the account and the authority.
+    /// The site's name; empty for the account and the authority.
     let name: String
     var rank: UInt64 = 0
     /// The host that made it, and when, in seconds since 1970.

@@ -1,8 +1,8 @@
-// Which host makes the keys and orders the certificates that are due.
+// Decides which host makes the keys and orders the certificates that are due.
 //
 // The living hosts that can do it take turns in the order of their names. The turn passes on with each failure, and after five
-// minutes without progress. Before it acts, a host exchanges records with all others: they may have the certificate already,
-// and must know the account to answer the challenge. If two hosts act at once, only a certificate is wasted.
+// minutes without progress. Before it acts, a host exchanges records with all others: they may have the certificate already, and
+// must know the account to answer the challenge. If two hosts act at once, only a certificate is wasted.
 
 import HostSupport
 import Primitives

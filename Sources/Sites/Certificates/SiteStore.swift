@@ -10,7 +10,7 @@ import Workloads
 
 package final class SiteStore {
     let paths: MeshPaths
-    /// It bears the domain's id, so that a host that joins another domain brings no keys along.
+    /// The path includes the domain's id, so that a host that joins another domain brings no keys along.
     let directory: String
     private(set) var records: [String: SiteRecord] = [:]
     private var files: [String: (stamp: [Int], record: SiteRecord?)] = [:]
@@ -70,7 +70,7 @@ package final class SiteStore {
         }
     }
 
-    /// Keeps those that outrank this host's.
+    /// Stores the offered records that outrank this host's.
     func merge(_ offered: [SiteRecord], areOwn: Bool = false) throws {
         guard !offered.isEmpty else { return }
         try PrivateDirectory.make(directory, in: paths)

@@ -1,4 +1,4 @@
-// The distribution's programs that sites work by, and a directory for the files of one run.
+// The distribution's programs that sites use, and a directory for the files of one run.
 
 import Glibc
 import HostClient
@@ -51,7 +51,7 @@ package final class ScratchDirectory {
 
     private static func parent(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
 
-    /// Removes those of processes that were killed.
+    /// Removes the scratch directories of processes that were killed.
     static func sweep(_ paths: MeshPaths) {
         for name in entries(of: parent(paths)) {
             let path = "\(parent(paths))/\(name)"

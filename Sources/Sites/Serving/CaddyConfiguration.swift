@@ -161,7 +161,7 @@ struct CaddyConfiguration {
 extension JSON {
     static func texts(_ texts: [String]) -> JSON { .list(texts.map { .text($0) }) }
 
-    /// One of Caddy's routes.
+    /// Builds a Caddy route.
     static func route(_ match: JSON?, _ handlers: [JSON]) -> JSON {
         let route = JSON.object(["handle": .list(handlers)])
         return match.map { route.adding(["match": .list([$0])]) } ?? route

@@ -1,4 +1,4 @@
-// One site in Caddy's config: the checks of access, and the way to the program.
+// A site in Caddy's config: its access checks, and the proxy to the program.
 
 import HostSupport
 import Identity

@@ -78,7 +78,7 @@ struct SiteServer {
 
     // MARK: Ports
 
-    /// Leaves out those that can't be opened, so that other sites are served.
+    /// Leaves out ports that can't be opened, so that other sites are served.
     private mutating func openPorts(_ plan: SitePlan, held: [Publication]) -> [ServicePort] {
         blocked = [:]
         guard plan.isWanted else { return [] }
