@@ -46,7 +46,7 @@ package struct ManagedVolume {
         return volume
     }
 
-    /// Managed workloads that have it, and whether they run.
+    /// Managed workloads that use the volume, and whether they run.
     package func users(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
@@ -75,13 +75,13 @@ package struct ManagedVolume {
             && FileStatus(directory)?.isDirectory == true
     }
 
-    /// A backup would lack the volume without a word.
+    /// A backup would silently omit the volume.
     package func refuseBrokenLink() throws(CommandError) {
         guard FileStatus(directory) == nil else { return }
         throw CommandError("\(title) is a link that leads nowhere", fix: "mount the disk behind \(directory)")
     }
 
-    /// What is mounted there is another disk of somebody's, and no part of a volume that is replaced or removed.
+    /// A file system mounted there is a separate disk, and must not be replaced or removed with the volume.
     package func refuseMounted() throws(CommandError) {
         guard let parent = realpath(FilePath.directory(of: directory), nil) else { return }
         defer { free(parent) }

@@ -1,6 +1,6 @@
-/// What `/proc/self/mountinfo` says.
+/// Parses `/proc/self/mountinfo`.
 enum MountTable {
-    /// Where something is mounted.
+    /// The mount points.
     static func places(_ table: [UInt8]) -> [String] {
         table.split(separator: 10).compactMap { line in
             let fields = line.split(separator: 32, maxSplits: 5)
@@ -8,7 +8,7 @@ enum MountTable {
         }
     }
 
-    /// `a b` of `a\040b`, as the kernel writes blanks, line breaks and backslashes.
+    /// Decodes `a\040b` to `a b`: the kernel escapes blanks, line breaks and backslashes.
     private static func plain(_ field: ArraySlice<UInt8>) -> [UInt8] {
         var plain: [UInt8] = []
         var rest = field

@@ -21,7 +21,7 @@ package final class PointInTimeVolumes {
         do {
             let own = try SnapshotStore(.backup, of: titles, in: paths)
             store = own
-            // What a backup has left that was killed.
+            // Remove the leftovers of a killed backup.
             own.remove()
             guard let snapshot = try Snapshot(of: titles, in: own, tries: 10, paths) else {
                 throw Snapshot.tooBusy

@@ -16,7 +16,7 @@ package enum UnnamedMount: Hashable {
         "/", "/etc", "/tmp", "/var/log", "/etc/localtime", "/etc/timezone",
     ]
 
-    /// Those of images that this host doesn't have are left out.
+    /// Mounts of images that this host doesn't have are left out.
     package static func all(
         of configuration: WorkloadConfiguration, _ digests: ImageDigests, _ paths: MeshPaths
     )
@@ -53,7 +53,7 @@ package enum UnnamedMount: Hashable {
         }
     }
 
-    /// How it becomes a named volume, or no data.
+    /// Advice on making the mount a named volume, or marking it as holding no data.
     package var advice: String {
         switch self {
         case .bind: "keep its data in a named volume, or add :ro if it is only read"

@@ -1,4 +1,4 @@
-// What `mesh check` says of the copies and backups that services ask for.
+// The findings of `mesh check` about the copies and backups that services ask for.
 
 import HostClient
 import HostSupport

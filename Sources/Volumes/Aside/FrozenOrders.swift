@@ -57,7 +57,7 @@ package enum FrozenOrders {
         return next
     }
 
-    /// Signs those of the domain again, as far as this host's key goes.
+    /// Signs the domain's affected orders again, as far as this host's key permits.
     package static func disarm(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
         let works = try hosts.placed().works

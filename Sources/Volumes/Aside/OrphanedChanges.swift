@@ -19,7 +19,7 @@ package enum OrphanedChanges {
         exit(failures.isEmpty ? 0 : 1)
     }
 
-    /// - Returns: a complaint for each directory that stays.
+    /// - Returns: an error for each directory that stays.
     package static func sweep(_ paths: MeshPaths) -> [CommandError] {
         func left() -> [String] {
             entries(of: paths.imageChangesDirectory).filter { $0.hasPrefix(MeshPaths.leftChangesPrefix) }

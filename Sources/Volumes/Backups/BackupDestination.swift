@@ -1,4 +1,4 @@
-// What this host knows about the place of a service's backups: whether it has had a repository, and which services share it.
+// This host's knowledge of the destination of a service's backups: whether it has had a repository, and which services share it.
 
 import HostClient
 import HostSupport
@@ -32,7 +32,7 @@ struct BackupDestination {
         }
     }
 
-    /// A missing repository is lost then, and not new.
+    /// If true, a missing repository counts as lost, not as new.
     var hadRepository: Bool { !records.isEmpty }
 
     /// Whether the repository's id is on record, which it is only after any repair.
@@ -43,7 +43,8 @@ struct BackupDestination {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupDestination.secondsPerTurn
     }
 
-    /// Those of the project's other services there. Another project's key would open that project's backups to this one.
+    /// The keys of the project's other services at this destination. Another project's key would open that project's backups to
+    /// this one.
     func otherKeys() -> [BackupKey] {
         var keys: [String: BackupKey] = [:]
         for user in users where user.namespace == group.namespace {
@@ -63,7 +64,7 @@ struct BackupDestination {
         throw CommandError("its place has another repository than the one with its backups", fix: wayOut)
     }
 
-    /// - Parameter reason: why a remote one doesn't open; nil where there is none.
+    /// - Parameter reason: why a remote repository doesn't open; nil where there is none.
     func loss(_ reason: String?) -> CommandError {
         guard let reason else {
             let host = settings.host == nil ? ImageHost.ownName(paths).map { " on \($0)" } : nil
@@ -82,7 +83,7 @@ struct BackupDestination {
         "mount or restore the former one, change to:, or begin again: \(newRepository)"
     }
 
-    /// From now on the place counts as new, for all volumes of this host.
+    /// From now on the destination counts as new, for all volumes of this host.
     func forget() throws {
         for volume in records.flatMap(\.volumes) {
             try VolumeRecords(paths: paths).update(volume) { $0.backups = VolumeRecord.Backups() }
@@ -98,7 +99,7 @@ extension VolumeRecord.Backups {
 
     var hasRepositoryID: Bool { !["", Self.unknownRepository].contains(repository) }
 
-    /// What a volume's next home has to know: it must find this repository, and not make another.
+    /// The backup state for a volume's next home, which must find this repository and not create another.
     var forNextHome: VolumeRecord.Backups {
         var next = VolumeRecord.Backups()
         guard hasRepository else { return next }

@@ -42,7 +42,7 @@ package struct BackupKey {
         }
     }
 
-    /// Keeps it under its id, and as the last key of each volume, which a later `mesh apply` goes on with.
+    /// Saves the key under its id, and as each volume's last key, which a later `mesh apply` reuses.
     func keep(for volumes: [String], _ paths: MeshPaths) throws {
         guard let first = volumes.first else { return }
         let directory = BackupKey.directory(first, paths)
@@ -77,7 +77,7 @@ package struct BackupKey {
             && HostPeer.own(paths)?.mayRun(group.workloads) == true
     }
 
-    /// This host's, or else another host's.
+    /// The key from this host, or else from another host.
     @discardableResult
     package static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
         let settings = group.backups.first ?? BackupSettings()

@@ -1,4 +1,4 @@
-// The keys that one `mesh apply` gives to backups without a password. A place has one key, since it has one repository.
+// The keys that one `mesh apply` gives to backups without a password. A destination has one key, since it has one repository.
 
 import HostClient
 import HostSupport
@@ -18,7 +18,7 @@ package struct BackupKeyChoice {
         self.paths = paths
     }
 
-    /// Gives a spec the id of its key: the former one, that of its place, or a new one that is printed.
+    /// Gives a spec the id of its key: the former one, its destination's, or a new one that is printed.
     ///
     /// - Parameter isDryRun: nothing is made or written.
     package mutating func settle(_ spec: inout WorkloadSpec, after former: WorkloadSpec?, isDryRun: Bool)

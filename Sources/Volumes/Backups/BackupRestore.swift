@@ -44,7 +44,7 @@ package enum BackupRestore {
                 fix: "look at it with restic")
         }
         try DiskSpace.sync(store.directory)
-        // The next backups go on with it.
+        // Later backups reuse the typed key.
         try typed?.keep(for: volumes.map(\.title), paths)
         for volume in volumes { try volume.take(from: tree, paths) }
         return (volumes, max(0, WallClock.now() - backup.seconds))

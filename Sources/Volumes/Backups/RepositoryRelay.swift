@@ -12,7 +12,7 @@ import SystemIO
 import Workloads
 
 final class RepositoryRelay {
-    /// As restic names it.
+    /// The repository's location in restic's syntax.
     let repository: String
     private let host: String
     private let link: HostLink
@@ -74,7 +74,7 @@ final class RepositoryRelay {
         close(stream.descriptor)
     }
 
-    /// Why it has ended; nil while it works.
+    /// Why the relay has ended; nil while it works.
     var failure: CommandError? {
         guard knownFailure == nil, Poll.hasInput(stream.descriptor) else { return knownFailure }
         knownFailure = CommandError("the relay to \(host) has ended", fix: "try again")
@@ -86,7 +86,7 @@ final class RepositoryRelay {
         return knownFailure
     }
 
-    /// One connection, with one request.
+    /// Relays a single connection, which carries one request.
     private static func relay(_ listener: Int32, _ token: String, _ link: HostLink) throws {
         guard let socket = Socket.acceptBlocking(from: listener) else { return }
         let client = FramedStream(descriptor: socket)

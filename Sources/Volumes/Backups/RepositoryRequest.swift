@@ -18,7 +18,7 @@ struct RepositoryRequest: Equatable {
     enum Subject: Equatable {
         case repository
         case list(kind: String)
-        /// Its path in the repository's directory.
+        /// The file's path within the repository.
         case file(String)
     }
 

@@ -13,10 +13,10 @@ import SystemIO
 import Workloads
 
 extension Restic {
-    /// restic itself tries no more.
+    /// restic itself tries at most this many key files.
     private static let keyFilesMaximum = 20
 
-    /// Opens the repository for a backup, and makes it where the place has never had one.
+    /// Opens the repository for a backup, and makes it where the destination has never had one.
     ///
     /// - Returns: its id.
     func open(at destination: BackupDestination) throws -> String {

@@ -26,7 +26,7 @@ final class Restic {
     /// Nil where only restic can reach the files.
     private(set) var files: (any RepositoryFiles)?
 
-    /// - Parameter volume: one of those that it is for.
+    /// - Parameter volume: any of the volumes that the repository backs up.
     init(_ settings: BackupSettings, key: BackupKey, for volume: String, _ paths: MeshPaths) throws {
         guard
             ProgramSearch.find(
@@ -57,7 +57,7 @@ final class Restic {
     /// Nil where it is no directory of this host.
     var directory: String? { command.repository.hasPrefix("/") ? command.repository : nil }
 
-    /// Waits until no other process of this host works at the place. The store's directory is for temporary files.
+    /// Waits until no other process of this host works at the destination. The store's directory is for temporary files.
     func inTurn<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
         let turn = try SnapshotStore(.repository, of: [settings.repository], in: paths)
         defer { turn.remove() }
@@ -86,7 +86,7 @@ final class Restic {
         directory.map { (try? DiskSpace.need(Restic.packBytes, at: $0)) == nil } ?? false
     }
 
-    /// Needs the repository alone. While another host works in it, a few older backups stay until the next time.
+    /// Needs exclusive access to the repository. While another host works in it, a few older backups stay until the next time.
     func forgetOlder(_ volumes: [String], keeping count: UInt64) throws {
         let which = ["--host", "mesh", "--tag", volumes.joined(separator: ",")]
         let words = ["forget", "--prune", "--keep-last", "\(count)", "--group-by", "host"] + which
@@ -141,7 +141,8 @@ final class Restic {
             fix: "wait for it; the lock of a lost host ends after 30 minutes")
     }
 
-    /// Repeats a command that may have met another host's. One without a lock fails, too, if that host removes files.
+    /// Repeats a command that may have collided with another host's. A command without a lock fails, too, if that host removes
+    /// files.
     ///
     /// - Returns: nil where the repository is still locked after that time.
     private func run(
@@ -152,7 +153,7 @@ final class Restic {
         // Two hosts that meet both withdraw their locks, so a failure without one is no proof yet.
         var triesWithoutLock = 3
         while true {
-            // Those of a process that was killed.
+            // Remove the locks of killed processes.
             if takesLock { _ = try? command.run(["unlock"]) }
             let run = try command.attempt(words, in: directory, writingTo: only)
             if run.hasSucceeded { return run.output }

@@ -1,4 +1,4 @@
-// One run of restic, at one repository and with one key.
+// A run of restic, with one repository and one key.
 
 import Glibc
 import HostSupport
@@ -10,7 +10,7 @@ struct ResticCommand {
         "RESTIC_CACERT", "RESTIC_TLS_CLIENT_CERT", "RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD",
     ]
 
-    /// As restic names it.
+    /// The repository's location in restic's syntax.
     var repository: String
     var key: BackupKey
     var variables: [String: String] = [:]
@@ -25,7 +25,7 @@ struct ResticCommand {
         return run.output
     }
 
-    /// With the ids of the images. The secrets are variables, which other users can't read.
+    /// Runs restic with the images' user ids. The secrets are environment variables, which other users can't read.
     ///
     /// - Parameter only: the one directory that it may write.
     func attempt(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws

@@ -1,6 +1,6 @@
 // Starts a service on restored volumes, beside the real one, and waits until its health check passes.
 //
-// The trial has another name, no peers, no way out and no ports. It sees the host's directories read-only.
+// The trial has another name, no peers, no egress and no ports. It sees the host's directories read-only.
 
 import CLinuxShims
 import ConfigFiles
@@ -18,7 +18,7 @@ struct RestoreCheck {
     private let name: WorkloadName
     private let paths: MeshPaths
 
-    /// One for each member that has a check, and needs no other service.
+    /// A trial for each member that has a health check and needs no other service.
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
         guard group.backups.first?.startsOnTrial == true,
             let name = try? WorkloadName(
@@ -35,7 +35,7 @@ struct RestoreCheck {
         { $0 }
     }
 
-    /// Waits until the real services are well, for as long as their checks allow.
+    /// Waits until the real services are healthy, for as long as their checks allow.
     static func awaitOriginals(of group: VolumeGroup, _ paths: MeshPaths) {
         for spec in group.members.map(\.spec)
         where !VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty {
@@ -56,7 +56,7 @@ struct RestoreCheck {
         }
         let volumes = sources.sorted()
         let places = volumes.indices.map { paths.volumeDirectory("\(name.name)-\($0)", of: name.namespace) }
-        // A trial that was killed has left them.
+        // A killed trial may have left these directories.
         _ = try UserNamespaceRun.removeTrees(places)
         defer { _ = try? UserNamespaceRun.removeTrees(places) }
         var lent: [(place: String, home: String)] = []

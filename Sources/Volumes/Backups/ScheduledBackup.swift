@@ -15,7 +15,7 @@ package struct ScheduledBackup {
 
     private let group: VolumeGroup
     private let settings: BackupSettings
-    /// Those that lie here.
+    /// The group's volumes that are on this host.
     let volumes: [String]
     private let paths: MeshPaths
 
@@ -34,7 +34,7 @@ package struct ScheduledBackup {
         (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).counting(for: settings)
     }
 
-    /// Of its job. Another name is tried at once: after a change of the settings, or once the key or the target has come.
+    /// The job's name. A new name makes the job run at once: when the settings change, or the key or the target appears.
     package var name: String {
         var hasher = Hasher()
         hasher.combine(group.backups)
@@ -48,7 +48,7 @@ package struct ScheduledBackup {
     /// A repository of an earlier release is opened at once, which repairs it and records its id.
     package var isDue: Bool { isOwed || state.repository.isEmpty }
 
-    /// The first one is owed at once, so that a wrong place or password is seen early.
+    /// The first backup is due at once, so that a wrong destination or password shows early.
     private var isOwed: Bool {
         let last = state
         if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
@@ -125,7 +125,7 @@ package struct ScheduledBackup {
         return true
     }
 
-    /// In the snapshot's place, which has shown that there is room.
+    /// Restores into the snapshot's directory, since the snapshot has shown that there is room.
     private func tryIfDue(_ restic: Restic, in store: SnapshotStore) throws {
         let trials = RestoreCheck.all(of: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
@@ -167,7 +167,7 @@ package struct ScheduledBackup {
 }
 
 extension VolumeRecord.Backups {
-    /// Backups in another place, or under another key, don't count.
+    /// Backups at another destination, or under another key, don't count.
     func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
         var fresh = VolumeRecord.Backups()
         fresh.location = VolumeRecords.key(of: [settings.repository, BackupKey.id(of: settings)])
@@ -176,6 +176,6 @@ extension VolumeRecord.Backups {
 }
 
 extension VolumeGroup {
-    /// The settings of all members that ask for backups. The first names the place and the key for the volumes of all.
+    /// The settings of all members that ask for backups. The first names the destination and the key for the volumes of all.
     package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 }

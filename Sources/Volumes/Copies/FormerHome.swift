@@ -44,7 +44,7 @@ package enum FormerHome {
                 try volume.setAside(paths)
                 continue
             }
-            // Under another name first: half a volume must never look like a whole one.
+            // Rename first: half a volume must never look like a whole one.
             let run = try UserNamespaceRun.run([
                 "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
             ])

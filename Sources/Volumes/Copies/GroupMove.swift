@@ -139,7 +139,7 @@ package struct GroupMove {
             let open = group.candidates(among: all).filter { name in
                 all.contains { $0.hostStatus.host == name && $0.hostStatus.duty == .open }
             }
-            // A budget that lets no instance be missing holds for this, too.
+            // A disruption budget that allows no missing instance forbids this move too.
             guard
                 !group.members.contains(where: {
                     !$0.isStopped && $0.spec.placement.budget?.spared(of: 1) == 0

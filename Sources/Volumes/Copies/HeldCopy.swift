@@ -25,14 +25,14 @@ package struct HeldCopy {
     private var nextFile: String { store.directory + "/next" }
     private var journalFile: String { store.directory + "/journal" }
 
-    /// Waits until no other process uses it.
+    /// Waits until no other process uses the copy.
     package init(of volumes: [String], _ paths: MeshPaths) throws {
         self.volumes = volumes
         self.paths = paths
         store = try SnapshotStore(.copy, of: volumes, in: paths)
     }
 
-    /// Whether it is the snapshot whose index has this hash.
+    /// Whether the copy is the snapshot whose index has this hash.
     package func has(_ digest: [UInt8]) throws -> Bool {
         try replay()
         return (try? FileContent.read(indexFile, atMost: HostMessage.bytesMaximum)).map { BLAKE2b.hash($0) }
@@ -108,7 +108,7 @@ package struct HeldCopy {
         try replay()
     }
 
-    /// Writes the record of the snapshot that it now is.
+    /// Writes the record of the snapshot that the copy now holds.
     package func publish(_ record: VolumeRecord) throws {
         try HeldLog(of: volumes, paths).begin(after: record, in: store.directory)
     }
@@ -170,7 +170,7 @@ package struct HeldCopy {
 
     // MARK: Ending
 
-    /// Makes volumes of it. A volume that lies here under the same name is kept aside.
+    /// Turns the copy into volumes. A volume that lies here under the same name is kept aside.
     ///
     /// - Parameter wanted: those of its volumes that are needed.
     package func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
@@ -222,7 +222,7 @@ package struct HeldCopy {
         .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
     }
 
-    /// Passes over one that a transfer is using.
+    /// Skips directories that a transfer is using.
     package static func remove(abandoned directories: [String]) {
         for directory in directories {
             let lock = open(directory + ".lock", O_RDWR | O_CLOEXEC)

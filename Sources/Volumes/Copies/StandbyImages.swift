@@ -10,7 +10,7 @@ import Images
 import Workloads
 
 package enum StandbyImages {
-    /// Its images that this host lacks.
+    /// The spec's images that this host lacks.
     static func missing(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
         let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
         let store = ImageStore(paths: paths)
@@ -34,7 +34,7 @@ package enum StandbyImages {
         }
     }
 
-    /// For all workloads of these namespaces that this host may run.
+    /// Fetches the images of all workloads of these namespaces that this host may run.
     package static func fetch(of namespaces: Set<String>, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else { return }
         var failure: (any Error)?

@@ -1,6 +1,6 @@
-// Where work runs that must never run twice: on one host, which its order names, so that no other takes it over by itself.
+// Chooses the home of a workload that must never run twice. Its order names one host, so that no other takes over by itself.
 //
-// What has volumes runs where their newest data lies, whether that host answers or not. Without that data it begins only by
+// A workload with volumes runs where their newest data is, whether that host answers or not. Without that data it starts only by
 // `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy is (`LostHome`).
 
 import Glibc
@@ -10,7 +10,7 @@ import Placement
 import Workloads
 
 package enum ExclusiveHome {
-    /// What has a volume to write to, or says so itself.
+    /// A workload needs a home if it has a writable volume, or is marked exclusive.
     package static func isNeeded(by spec: WorkloadSpec) -> Bool {
         spec.placement.count != .eachHost && (spec.placement.isExclusive || !spec.volumes.isEmpty)
     }
@@ -101,7 +101,7 @@ package enum ExclusiveHome {
         var home: String?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let copies = try hosts.copies(of: spec.volumes, home: former, try hosts.placed()).all
-            // What a host had that nobody remembers is still its data.
+            // A former home that is no longer known still has the data.
             let isKnown = (all.map(\.hostStatus.host) + copies.map(\.host)).contains(former)
             guard former.isEmpty || isKnown else {
                 home = former
@@ -117,7 +117,7 @@ package enum ExclusiveHome {
             }
             let equal = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }
             home = equal.first { !barred.contains($0.host) }?.host
-            // A copy that was just restored is told within a second.
+            // A copy that was just restored is reported within a second.
             guard home != nil || monotonicMilliseconds() < deadline else {
                 throw CommandError(
                     "the data of \(spec.workload) is on \(newest.host), where its file doesn't let it run",
@@ -130,7 +130,7 @@ package enum ExclusiveHome {
         return home
     }
 
-    /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both begin one.
+    /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both start the workload.
     package static func isMajority(of hosts: [DomainHosts.Host]) -> Bool {
         let living = hosts.filter(\.isAlive)
         let first = hosts.map(\.hostStatus.host).min()
@@ -166,7 +166,7 @@ package enum ExclusiveHome {
         return best.hostStatus.host
     }
 
-    /// Gives what runs only there another host; what no other can have stays.
+    /// Moves the workloads whose home is `host` to other hosts. Workloads that no other host can take stay.
     ///
     /// - Returns: a line for each move that has failed.
     package static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {

@@ -1,4 +1,5 @@
-// `mesh hosts drain HOST --off` and `mesh hosts remove HOST`: what ran there alone begins elsewhere, as far as its data is there, or a person goes without it.
+// `mesh hosts drain HOST --off` and `mesh hosts remove HOST`: starts that host's exclusive workloads elsewhere, if their data is
+// there or the operator accepts its loss.
 
 import Glibc
 import HostClient
@@ -61,9 +62,9 @@ package struct LostHome {
         }
     }
 
-    /// What a person has decided who was told of the copy.
+    /// Applies the decision of an operator who was shown the copy.
     ///
-    /// - Parameter age: that it may have; nil where the workload is to begin without data.
+    /// - Parameter age: the copy's greatest accepted age; nil where the workload is to begin without data.
     private static func decided(
         _ spec: WorkloadSpec, _ age: String?, _ copies: VolumeCopies, _ copy: VolumeCopies.Copy?,
         _ host: String,
@@ -103,9 +104,9 @@ package struct LostHome {
             fix: "make sure that \(host) is off, and add --yes")
     }
 
-    /// One that fails holds up no other.
+    /// A failed move doesn't block the others.
     ///
-    /// - Returns: a line for each workload that begins, and the complaints about all others.
+    /// - Returns: a line for each workload that begins, and the errors of all others.
     package func carryOut(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
         var begun = [String]()
         var failures = ""

@@ -4,7 +4,7 @@ import HostSupport
 import Workloads
 
 package struct VolumeHomes {
-    /// A volume has several only where earlier releases have made a second one of its name.
+    /// A volume has several homes only where earlier releases have made a second volume of its name.
     private var homes: [String: Set<String>] = [:]
     /// For each volume, the volumes of the applied workloads that have it.
     private var neighbours: [String: Set<String>] = [:]

@@ -14,7 +14,7 @@ struct CopiedCluster {
     private let logDirectory: Int
     private let controlFile: Int
 
-    /// Nil unless the snapshot shows exactly one, with a server whose log can be followed.
+    /// Nil unless the snapshot shows exactly one cluster, with a server whose log can be followed.
     init?(in directory: String) throws {
         let index = try SnapshotStore.index(directory + "/index")
         let entries = index.entries

@@ -28,7 +28,7 @@ package struct HeldLog {
 
     private var stateFile: String { store.directory + "/state" }
 
-    /// Waits until no other process uses it. Take the copy's lock first, if both are needed.
+    /// Waits until no other process uses the log. Take the copy's lock first, if both are needed.
     init(of volumes: [String], _ paths: MeshPaths) throws {
         self.volumes = volumes
         self.paths = paths

@@ -18,7 +18,7 @@ final class LiveCluster {
     private var segments: [String: CopiedFile] = [:]
     private var identity: [UInt8] = []
 
-    // Of the current survey.
+    // The clusters found by the current survey.
     private var clusters: [CopiedFile] = []
     private var others = 0
     /// The last change beside the cluster, in milliseconds since 1970.

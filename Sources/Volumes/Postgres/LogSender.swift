@@ -10,7 +10,7 @@ import Workloads
 package struct LogSender {
     private static let busySeconds: UInt32 = 1
     private static let idleSeconds: UInt32 = 2
-    /// Between the snapshots that close gaps, each of which pauses the server.
+    /// The interval between the snapshots that close gaps, each of which pauses the server.
     private static let snapshotMilliseconds = 10_000
     private static let checkMilliseconds = 15_000
 
@@ -19,10 +19,10 @@ package struct LogSender {
     private let server: pid_t
     private let paths: MeshPaths
 
-    /// Another one after each start of the server.
+    /// The job's name, which changes with each start of the server.
     package var name: String { "the log of \(group.title) (process \(server)) for \(host)" }
 
-    /// One for each of the newest copies; none unless PostgreSQL writes to the volumes.
+    /// A sender for each of the newest copies; none unless PostgreSQL writes to the volumes.
     package static func all(of group: VolumeGroup, _ hosts: [DomainHosts.Host], _ paths: MeshPaths)
         -> [LogSender]
     {
@@ -74,7 +74,7 @@ package struct LogSender {
                 guard let (group, hosts) = try current() else { return }
                 checksAt = monotonicMilliseconds() + LogSender.checkMilliseconds
                 if needsSnapshot {
-                    // It notes its own failure.
+                    // `renew` records its own failure.
                     _ = try? CopySender.renew(group, among: hosts, tries: 1, paths)
                     snapshotAt = monotonicMilliseconds() + LogSender.snapshotMilliseconds
                 }

@@ -91,7 +91,7 @@ struct PostgresLog {
         return position
     }
 
-    /// The pages from one on, which is sent again since it may have grown.
+    /// The pages from `start` on. The first is sent again since it may have grown.
     ///
     /// - Returns: nil where some are gone, because the server has removed or recycled their segment.
     func pages(from start: Int, atMost limit: Int) -> (pages: [[UInt8]], isComplete: Bool)? {

@@ -43,7 +43,7 @@ struct ProgramPause {
             fix: "end any debugger on them, and set the sysctl kernel.yama.ptrace_scope below 3")
     }
 
-    /// - Returns: whether they have stood still until now.
+    /// - Returns: whether the programs have stayed paused until now.
     func end() -> Bool {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
@@ -64,7 +64,7 @@ struct ProgramPause {
                 if mesh_hold_thread(thread) == 0 {
                     held.insert(thread)
                 } else if case let code = errno, code != ESRCH, !isOver(thread) {
-                    // One that is just executing another program refuses for a moment.
+                    // A thread in the middle of an exec refuses for a moment.
                     refusals += 1
                     guard refusals > 20 else { continue }
                     try? stream.send(Array(errorText(code).utf8))

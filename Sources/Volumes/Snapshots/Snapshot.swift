@@ -42,7 +42,7 @@ struct Snapshot {
             try worker.save()
             guard isWhole else { return nil }
         } catch {
-            // It may be what fills the disk.
+            // The snapshot itself may be filling the disk.
             store.remove()
             throw error
         }

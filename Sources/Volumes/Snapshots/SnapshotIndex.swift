@@ -58,7 +58,7 @@ package struct SnapshotIndex: Equatable {
     var entries: [Entry] = []
     var nodes: [UInt64: Node] = [:]
 
-    /// Without their namespace.
+    /// The volumes' names, without their namespace.
     var volumes: [String] {
         entries.filter { $0.parent == nil }.map { String(decoding: $0.name, as: UTF8.self) }
     }

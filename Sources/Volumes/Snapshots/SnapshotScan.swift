@@ -34,7 +34,7 @@ final class SnapshotScan {
     private let kept = UnsafeMutableRawPointer.allocate(byteCount: chunkBytes, alignment: 4_096)
     private var uncheckedBytes = 0
 
-    // Of the current pass.
+    // The entries found by the current pass.
     private var found: [SnapshotIndex.Entry] = []
     private var mapped: Set<UInt64> = []
     private var begun: UInt64 = 0

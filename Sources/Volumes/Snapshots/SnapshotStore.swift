@@ -22,7 +22,7 @@ package final class SnapshotStore {
         case backup
         /// See `HeldLog`.
         case log
-        /// The turn at a place of backups, see `Restic`.
+        /// The lock for taking turns at a backup destination; see `Restic`.
         case repository
     }
 
@@ -30,7 +30,7 @@ package final class SnapshotStore {
     /// Locked for as long as this object lives.
     let lock: Int32
 
-    /// Waits until no other process uses it.
+    /// Waits until no other process uses the store.
     package init(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) throws {
         directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
         try PrivateDirectory.make(paths.snapshotsDirectory, in: paths)

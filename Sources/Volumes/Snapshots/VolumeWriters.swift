@@ -7,7 +7,7 @@ import Primitives
 import Workloads
 
 package struct VolumeWriters: Equatable {
-    /// Of `mesh-launch`.
+    /// The process ids of `mesh-launch`.
     package private(set) var launches: [pid_t] = []
 
     /// - Parameters:
@@ -29,7 +29,7 @@ package struct VolumeWriters: Equatable {
         }
     }
 
-    /// Another number once any launch has begun or ended.
+    /// A value that changes whenever a launch begins or ends.
     static func generation(_ paths: MeshPaths) -> [Int] {
         var status = stat()
         return stat(paths.instancesDirectory, &status) == 0

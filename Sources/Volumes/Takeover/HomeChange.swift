@@ -14,7 +14,7 @@ package struct HomeChange {
         case repair(home: String)
     }
 
-    /// Between the turns of two hosts that could write the order.
+    /// The interval between the turns of two hosts that could write the order.
     private static let turnMilliseconds = 4_000
 
     private let group: VolumeGroup
