@@ -15,7 +15,7 @@ package struct EdgeGraph {
     /// Names as shown, each once.
     private let names: [String]
     private let outside: Set<String>
-    /// Of each edge, the places of its two names.
+    /// For each edge, the indices of its two names.
     private let ends: [(from: Int, to: Int)]
 
     package init(_ edges: [Edge]) {
@@ -73,7 +73,7 @@ package struct EdgeGraph {
     private static let margin = 40
     private static let characterWidth = 8
 
-    /// The length of the longest way to each node, without the edges that close a circle.
+    /// The length of the longest path to each node, without the edges that close a cycle.
     private func columns() -> [Int] {
         var callees = [[Int]](repeating: [], count: names.count)
         var isCalled = [Bool](repeating: false, count: names.count)
@@ -81,7 +81,7 @@ package struct EdgeGraph {
             callees[from].append(to)
             isCalled[to] = true
         }
-        // Who is called by nobody begins; what only circles reach begins with its first name.
+        // Start at nodes without callers. A part that only cycles reach starts at its first name.
         let roots = names.indices.filter { !isCalled[$0] } + names.indices.filter { isCalled[$0] }
         let (order, closing) = EdgeGraph.walk(callees, from: roots)
         var column = [Int](repeating: 0, count: names.count)
@@ -93,8 +93,7 @@ package struct EdgeGraph {
         return column
     }
 
-    /// A depth-first walk: the nodes, each before all that it leads to; and of each node the places of the
-    /// edges that lead back into the way by which it was reached.
+    /// A depth-first walk. Returns the nodes in topological order, and for each node the indices of its back edges.
     private static func walk(_ callees: [[Int]], from roots: [Int]) -> (order: [Int], closing: [Set<Int>]) {
         enum State { case new, open, done }
         var state = [State](repeating: .new, count: callees.count)
@@ -226,7 +225,7 @@ package struct EdgeGraph {
 
     private var boxHeightText: String { "\(EdgeGraph.boxHeight)" }
 
-    /// An edge's way, and where its label would best be.
+    /// An edge's path, and where its label would best be.
     ///
     /// - Parameter number: how many edges between the same two were drawn before.
     private static func curve(_ from: Box, _ to: Box, _ number: Int) -> (
@@ -244,7 +243,7 @@ package struct EdgeGraph {
                 (middle, (startY + endY) / 2 + shift * 3 / 4 - 4)
             )
         }
-        // Back, or to itself: around below.
+        // A back edge or self-loop curves below the boxes.
         let startX = from.x + from.width * 3 / 4
         let endX = to.x + to.width / 4
         let startY = from.y + boxHeight

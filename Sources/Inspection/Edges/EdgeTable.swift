@@ -1,7 +1,7 @@
-// Who talks to whom: flows added up by caller, callee and port. Pure, and bounded.
+// The table of connections: flows added up by caller, callee and port. Pure, and bounded.
 //
-// A flow is told twice, once at each end, and either end's files may be gone or out of reach. So each end is
-// added up by itself, and what an edge shows is the larger of the two counts.
+// A flow is reported twice, once at each end, and either end's files may be gone or out of reach. So each end is added up by
+// itself, and what an edge shows is the larger of the two counts.
 
 import HostClient
 import HostSupport
@@ -16,10 +16,10 @@ package struct Edge {
     package let flowProtocol: String
     fileprivate(set) var atCaller = Tally()
     fileprivate(set) var atCallee = Tally()
-    /// Of the newest record.
+    /// The time of the newest record.
     package fileprivate(set) var last = ""
 
-    /// What one end says.
+    /// The counts that one end reports.
     struct Tally {
         fileprivate(set) var opened = 0
         fileprivate(set) var closed = 0
@@ -29,7 +29,7 @@ package struct Edge {
         fileprivate(set) var toCallee = 0
         fileprivate(set) var toCaller = 0
 
-        /// Of some flows only the end, or nothing but that they are open, may still be told.
+        /// For some flows only the closing record remains, or only the fact that they are open.
         var flows: Int { max(opened, closed &+ live) }
         var isEmpty: Bool { flows == 0 && refused == 0 && denied == 0 }
     }
@@ -49,14 +49,14 @@ package struct Edge {
         (atCaller.isEmpty ? [] : ["caller"]) + (atCallee.isEmpty ? [] : ["callee"])
     }
 
-    /// Of a name that was only asked for, no port is known.
+    /// A name that was only looked up has no known port.
     package var service: String { port == 0 ? "name" : "\(port)/\(flowProtocol)" }
 }
 
 package struct EdgeTable {
     private var positions: [Key: Int] = [:]
     private var edges: [Edge] = []
-    /// Of the line that is looked at; kept for its room.
+    /// The current line's key, kept to reuse its storage.
     private var key = Key()
     /// Records of edges beyond those that are kept.
     package private(set) var omitted = 0
@@ -76,7 +76,7 @@ package struct EdgeTable {
         }
     }
 
-    /// By caller, callee and port.
+    /// Sorted by caller, callee and port.
     package var sorted: [Edge] {
         edges.sorted {
             ($0.source, $0.destination, $0.port, $0.flowProtocol)
@@ -148,7 +148,7 @@ package struct EdgeTable {
         return range.lowerBound..<colon
     }
 
-    /// Stops at the end of the scale.
+    /// Saturates at `Int.max`.
     fileprivate static func sum(_ left: Int, _ right: Int) -> Int {
         let (sum, over) = left.addingReportingOverflow(right)
         return over ? Int.max : sum
@@ -172,7 +172,7 @@ extension EdgeTable {
         return .object(["edges": .list(list), "omitted": .number(omitted), "unreadable": .number(unreadable)])
     }
 
-    /// Adds one host's table to a table that has only such.
+    /// Merges one host's report into a table that is built from reports only.
     package mutating func add(report: JSON) {
         omitted = EdgeTable.sum(omitted, report["omitted"].integer ?? 0)
         unreadable = EdgeTable.sum(unreadable, report["unreadable"].integer ?? 0)

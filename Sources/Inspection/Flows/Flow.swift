@@ -15,7 +15,7 @@ package struct Flow {
     package var verdict: String { json["verdict"].text ?? "-" }
     package var event: String { json["event"].text ?? "-" }
 
-    /// One end: its workload, where it is of the mesh, and its address.
+    /// Describes an end of the flow: its workload, if it is in the mesh, and its address.
     package func end(_ key: String) -> String {
         let end = json[key]
         let identity = end["identity"].text.map { identity in
@@ -31,7 +31,7 @@ package struct Flow {
     /// The name or port that was refused, where this tells of one.
     var tried: String? { json["tried"].text }
 
-    /// One end's workload, without the namespace `default`; of what isn't of the mesh, its address.
+    /// The workload at an end, without the namespace `default`; the address for an end outside the mesh.
     func place(_ key: String) -> String {
         let end = json[key]
         let address = end["addr"].text ?? "?"
@@ -43,20 +43,20 @@ package struct Flow {
         return name.namespace == "default" ? name.name : name.description
     }
 
-    /// With the sidecar that told it.
+    /// The record, with the sidecar that reported it.
     func json(toldBy workload: String, _ instance: String) -> JSON {
         json.adding(["workload": .text(workload), "instance": .text(instance)])
     }
 
-    /// The last ones last.
+    /// The newest `count` records, oldest first.
     package static func newest(_ count: Int, of records: [JSON]) -> [JSON] {
         records.map { ($0["time"].text ?? "", $0) }.sorted { $0.0 < $1.0 }.suffix(max(0, count)).map(\.1)
     }
 
-    /// `shop/web`, or `shop/web@b` where another host told it.
+    /// `shop/web`, or `shop/web@b` where another host reported it.
     package var teller: String { (json["workload"].text ?? "-") + (json["host"].text.map { "@\($0)" } ?? "") }
 
-    /// The open flows of instances, each with the instance that told of it.
+    /// The open flows of instances, each with the instance that reported it.
     package static func live(of instances: [Instance]) -> [(instance: Instance, flow: Flow)] {
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/flows")) })
         return zip(instances, answers).flatMap { instance, answer in
@@ -80,7 +80,7 @@ package struct FlowTable {
         table = Table(ended ? ["TIME", "EVENT"] + both + ["REASON"] : both + ["SEEN BY"])
     }
 
-    /// - Parameter ends: whose sidecars tell of it.
+    /// - Parameter ends: the workloads whose sidecars report the flow.
     package mutating func add(_ flow: Flow, seenBy ends: [String]) {
         let cells = FlowTable.cells(flow, ends.first ?? "")
         // SENT is from FROM to TO, whichever end tells it.
@@ -104,7 +104,7 @@ package struct FlowTable {
 
     package var text: String { table.text }
 
-    /// One line by itself, for a list that grows.
+    /// A standalone line, for streaming output.
     package static func line(_ flow: Flow, seenBy workload: String) -> String {
         if flow.event == "gap" { return gapLine(flow, seenBy: workload) }
         let cells = cells(flow, workload).map(Table.visible)
@@ -114,7 +114,7 @@ package struct FlowTable {
             + (cells[10].isEmpty ? "\n" : ", \(cells[10])\n")
     }
 
-    /// That records were lost, which are therefore not among the others.
+    /// A line that reports lost records.
     static func gapLine(_ flow: Flow, seenBy workload: String) -> String {
         let json = flow.json
         let text =

@@ -14,7 +14,7 @@ package struct FlowWatch {
         for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
     }
 
-    /// Those that were written since the last call.
+    /// The records that were written since the last call.
     package mutating func records() -> [JSON] {
         reports.records(workload).filter { !$0.isRotated }.flatMap { file in
             let (flows, end) = file.lines(from: offsets[file.path] ?? 0, atMost: 4 << 20)

@@ -32,6 +32,6 @@ struct HostBalance {
 }
 
 extension HostStatus {
-    /// Without mesh's own.
+    /// The number of instances, without mesh's own.
     package var instanceCount: Int { assignments.keys.count { $0.workload.namespace != "mesh" } }
 }

@@ -25,7 +25,7 @@ final class DomainLogs {
 
     private static let holdMilliseconds = 250
     private static let batchBytes = 64 << 10
-    /// More last lines than these aren't gathered to be counted: each host gives that many.
+    /// A longer tail isn't counted across hosts: each host sends the requested number of lines.
     private static let tailMaximum = 100_000
 
     /// Returns once each host has said which logs it has, or has failed.
@@ -51,7 +51,7 @@ final class DomainLogs {
     /// - Parameter goesOn: asked while following, when no log is being written.
     func write(to output: LogsReport.Output, goesOn: () -> Bool) throws {
         while true {
-            // Before the reading: what is written until then is read.
+            // Check before reading, so that everything written until then is read.
             let follows =
                 selection.follows
                 && (own?.isWritten == true || streams.contains(where: \.isWritten) || goesOn())
@@ -115,7 +115,7 @@ final class DomainLogs {
 
     // MARK: Reading
 
-    /// Until each host has a line waiting, or no more for now.
+    /// Reads until each host has a line waiting, or no more for now.
     ///
     /// - Parameter wholly: until each has no more.
     private func fill(wholly: Bool = false) {
@@ -170,7 +170,7 @@ final class DomainLogs {
 
     private func stream(of host: String) -> LogStream {
         if let known = streams.first(where: { $0.host == host }) { return known }
-        // It was silent at the start.
+        // The host was silent at the start.
         let stream = LogStream(host)
         stream.isBehind = false
         stream.hasFailed = true

@@ -1,4 +1,4 @@
-// Which lines `mesh logs` wants, in the form that other hosts are told, and where a line comes from.
+// The lines that `mesh logs` selects, in the form sent to other hosts, and the origin of a line.
 
 import Glibc
 import HostClient
@@ -66,12 +66,12 @@ extension LogSelection {
     }
 }
 
-/// One directory of a log, on some host.
+/// A log directory on some host.
 package struct LogOrigin: Equatable {
     /// Tells it from the host's other directories.
     let path: String
     let workload: String
-    /// Of the instance that writes it, from 0 on.
+    /// The number of the instance that writes it, from 0 on.
     var number: UInt32 = 0
     var program: String?
     /// Nil outside a domain.

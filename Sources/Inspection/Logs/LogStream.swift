@@ -1,10 +1,10 @@
-// One host's lines on their way to `DomainLogs`, and the place at which they go on after a break.
+// Buffers a host's lines for `DomainLogs`, and tracks where to resume after an interruption.
 
 import HostSupport
 import Workloads
 
 final class LogStream {
-    /// Nil for this one.
+    /// Nil for the local host.
     let host: String?
     private var queue: ArraySlice<(line: OutputLine, origin: Int)> = []
     /// When the last of them came.
@@ -15,7 +15,7 @@ final class LogStream {
     var hasMissed = false
     /// Whether its failure was told, and it hasn't answered since.
     var hasFailed = false
-    /// For each of the host's numbers of an origin, the one among all hosts.
+    /// Maps the host's origin numbers to the numbers used across all hosts.
     var origins: [Int] = []
     /// The time of the newest line, and how many have it.
     private var newest: (time: [UInt8], count: Int)?
@@ -65,7 +65,7 @@ final class LogStream {
         if newest == nil { newest = state["time"].text.map { (Array($0.utf8), 0) } }
     }
 
-    /// What is left of a selection for a new call.
+    /// The remainder of a selection, for a new call.
     func resuming(_ selection: LogSelection) -> LogSelection {
         origins = []
         guard let newest else { return selection }

@@ -5,11 +5,11 @@ import Workloads
 
 struct MergedOutput {
     private var readers: [OutputReader]
-    /// Those that had nothing more when they were asked last.
+    /// The readers that had no more entries when last asked.
     private var idle: Set<Int> = []
     private var tail = TailFilter()
     private let filter: LogFilter?
-    /// What is older is passed over.
+    /// Entries older than this are skipped.
     private let since: [UInt8]?
     /// Nil for both streams.
     private let only: OutputLine.Stream?
@@ -36,7 +36,7 @@ struct MergedOutput {
         tail = TailFilter(keeping: last, of: lines)
     }
 
-    /// It has the next number.
+    /// Adds a directory, which gets the next number.
     mutating func add(_ directory: OutputDirectory) {
         let second = since.flatMap {
             WallClock.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
@@ -52,7 +52,7 @@ struct MergedOutput {
 
     var hasMissed: Bool { readers.contains(where: \.hasMissed) }
 
-    /// Looks again at those that had nothing more.
+    /// Checks the idle readers again.
     mutating func wake() { idle = [] }
 
     /// The next entry, and the number of its directory; nil where there is none now.
@@ -94,12 +94,12 @@ struct TailFilter {
         guard !skipped.isEmpty, let before = skipped[workload] else { return true }
         let left = before - counts[directory, default: LineCount()].add(line)
         skipped[workload] = left > 0 ? left : nil
-        // The end of a run that ended the last of them is told.
+        // Keep the notice of a run's end if it completed the last skipped line.
         return line.stream == .mesh && left <= 0
     }
 }
 
-/// Counts the program's lines. One without an end, such as a prompt, has it where the program does.
+/// Counts the program's lines. An unterminated line, such as a prompt, ends when the program does.
 struct LineCount {
     private var begun: Set<OutputLine.Stream> = []
 

@@ -9,7 +9,7 @@ package struct OutputDirectory {
     /// `namespace/name`.
     package let workload: String
 
-    /// Of a workload that has several.
+    /// The program's name, if the workload has several.
     package var program: String? {
         let name = path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...]
         return name.firstIndex(of: ".").map { String(name[name.index(after: $0)...]) }
@@ -35,7 +35,7 @@ package struct OutputDirectory {
     /// Whether a launcher writes there now.
     var isWritten: Bool { writer != nil }
 
-    /// That launcher.
+    /// The launcher that writes to the directory.
     var writer: pid_t? {
         let lock = open(path + "/" + MeshPaths.outputLockName, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         guard lock >= 0 else { return nil }
@@ -47,7 +47,7 @@ package struct OutputDirectory {
         return fcntl(lock, F_GETLK, &asked) == 0 && asked.l_type != Int16(F_UNLCK) ? asked.l_pid : nil
     }
 
-    /// Its files, the oldest first, open for reading. One that is renamed meanwhile is there once, and none is missing.
+    /// Opens the directory's files for reading, oldest first. A concurrent rename neither duplicates nor hides a file.
     func files() -> [OutputFile] {
         var files: [OutputFile] = []
         var number = 0
@@ -61,7 +61,7 @@ package struct OutputDirectory {
     }
 }
 
-/// One file of a log, open for as long as somebody has this.
+/// A log file, open for as long as this object lives.
 final class OutputFile {
     let descriptor: Int32
     let identity: FileIdentity
@@ -69,7 +69,7 @@ final class OutputFile {
     let modified: Int
 
     init?(_ path: String) {
-        // Another user's directory may hold anything: a link or a pipe is none of a log's.
+        // Another user's directory may hold anything: a link or a pipe isn't a log file.
         descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         var status = stat()
         guard let identity = FileIdentity(descriptor: descriptor), fstat(descriptor, &status) == 0,

@@ -13,11 +13,11 @@ package struct OutputPrinter {
     }
 
     private let form: Form
-    /// Whether both of its texts are for the same eyes.
+    /// Whether `text` and `remarks` are shown together on a terminal.
     private let isTerminal: Bool
     /// Lines whose end hasn't come, with the time of their beginning.
     private var parts: [Source: (time: ArraySlice<UInt8>, text: [UInt8])] = [:]
-    /// The one whose beginning has been printed already.
+    /// The source whose unfinished line has been partly printed.
     private var open: Source?
     /// For standard output.
     private(set) var text: [UInt8] = []
@@ -64,7 +64,7 @@ package struct OutputPrinter {
 
     mutating func add(_ line: OutputLine, from directory: Int) {
         let source = Source(directory: directory, stream: line.stream)
-        // What was cut off by the end has none of its own.
+        // A line that the program's exit cut off has no newline of its own.
         if line.stream == .mesh { flush() }
         if line.stream == .mesh, form != .json {
             if open != nil, isTerminal || form == .timestamps {
@@ -97,7 +97,7 @@ package struct OutputPrinter {
         parts = [:]
     }
 
-    /// Takes what is to be written, and leaves nothing.
+    /// Returns the pending output, and clears it.
     mutating func take() -> (text: [UInt8], remarks: String) {
         defer {
             text = []

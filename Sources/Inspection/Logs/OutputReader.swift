@@ -6,9 +6,9 @@ import Workloads
 
 struct OutputReader {
     let directory: OutputDirectory
-    /// Whether it goes on where the directory's files do.
+    /// Whether the reader continues into the directory's newer files.
     private let isWhole: Bool
-    /// What is still to be read; the first of them is being read.
+    /// The remaining files; the first is being read.
     private var files: [OutputFile]
     private var buffer: [UInt8] = []
     private var start = 0
@@ -57,7 +57,7 @@ struct OutputReader {
         return lines
     }
 
-    /// Gives the next entry away.
+    /// Removes and returns the next entry.
     mutating func take() -> OutputLine? {
         defer { next = nil }
         return next
@@ -126,7 +126,7 @@ struct OutputReader {
         while true {
             if let file = files.first, append(file) { return true }
             if files.count > 1 {
-                // What is left of an entry was cut by a crash.
+                // A leftover partial entry was cut off by a crash.
                 buffer = []
                 files.removeFirst()
             } else if !goOn() {

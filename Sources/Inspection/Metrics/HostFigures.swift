@@ -11,7 +11,7 @@ import Workloads
 
 package struct HostFigures {
     private let paths: MeshPaths
-    /// Nil where none runs; none is started for this.
+    /// Nil if no runner is running; none is started for this.
     private let runner: RunnerClient?
     let kept: [ManagedWorkload]
     /// The last end of each instance.

@@ -76,7 +76,7 @@ package enum PrometheusText {
         }
     }
 
-    /// One text from several instances' answers.
+    /// Merges several instances' answers into one text.
     package static func merged(_ answers: [(labels: [(name: String, value: String)], text: String)]) -> String
     {
         var merged: [String: ScrapedFamily] = [:]
@@ -184,13 +184,13 @@ extension MetricSample {
         return nil
     }
 
-    /// Puts labels before one's own, where it doesn't have them.
+    /// Prepends the labels that the sample doesn't have yet.
     fileprivate mutating func add(_ added: [(name: String, value: String)]) {
         let new = added.filter { new in !labels.contains { $0.name == new.name } }
         labels = new.map { ($0.name, PrometheusText.quoted($0.value)) } + labels
     }
 
-    /// What a series is known by: its labels in any order.
+    /// The key of a series: its name and labels, regardless of their order.
     fileprivate var series: String {
         name + labels.map { "\($0.name)=\($0.value)" }.sorted().joined(separator: ",")
     }

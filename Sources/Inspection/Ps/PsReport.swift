@@ -53,7 +53,7 @@ package enum PsReport {
             text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
     }
 
-    /// One of a workload's programs, below it.
+    /// The row of a program, shown below its workload.
     private static func row(_ program: ProgramStatus, host: [String]) -> [String] {
         let duration = program.isRunning ? WallClock.now() - Int(program.since / 1000) : 0
         let state = program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended"
@@ -68,7 +68,7 @@ package enum PsReport {
         waitStatus & 0x7F == 0 ? "exit code \(waitStatus >> 8 & 0xFF)" : "signal \(waitStatus & 0x7F)"
     }
 
-    /// The whole of it is in the JSON.
+    /// Truncates the text; the JSON output has all of it.
     private static func short(_ end: String) -> String {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
     }

@@ -1,4 +1,4 @@
-// One instance in `mesh ps`: of this host, as its runner tells it, or of another one, from that host's status.
+// An instance in `mesh ps`, as reported by this host's runner or by another host's status.
 
 import HostClient
 import HostSupport
@@ -10,11 +10,11 @@ import Workloads
 
 struct PsRow {
     var kept: ManagedWorkload
-    /// Nil for this one.
+    /// Nil for the local host.
     var host: String?
     /// Why it isn't started or changed yet.
     var waits: String?
-    /// Its host doesn't answer, and no other one has it.
+    /// The instance's host doesn't answer, and no other host has taken it over.
     var isLost = false
 
     static func all(_ list: WorkloadList, in view: DomainView) -> [PsRow] {
@@ -52,7 +52,7 @@ struct PsRow {
             }
     }
 
-    /// Hosts of earlier releases have their claims alone.
+    /// Hosts of earlier releases report only their assignments.
     private static func instances(of status: HostStatus, _ intruders: Set<WorkloadName>, at now: WallTime)
         -> [ManagedWorkload]
     {

@@ -8,7 +8,7 @@ import Workloads
 
 struct WorkloadList {
     private(set) var rows: [ManagedWorkload] = []
-    /// Behind `waits`, for instances that aren't started or changed yet.
+    /// The text after `waits`, for instances that aren't started or changed yet.
     private(set) var waits: [Slot: String] = [:]
     /// Changes that didn't hold, a line each.
     private(set) var setbacks: [String] = []
@@ -41,7 +41,7 @@ struct WorkloadList {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
-            // `PendingWorkload` tells of the domain's.
+            // `PendingWorkload` reports the domain's unassigned instances.
             let missing = hosts.scope == .domain ? [] : view.unassigned(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }

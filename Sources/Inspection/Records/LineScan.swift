@@ -5,13 +5,13 @@ import Glibc
 package enum LineScan {
     package enum End {
         case newline
-        /// The file ends without one: the line is torn, or is being written.
+        /// The file ends without a newline: the line is torn, or is being written.
         case endOfFile
         /// Longer than the buffer; only its beginning is given, and the rest is passed over.
         case tooLong
     }
 
-    /// A record has about a kilobyte; what is longer than this is none.
+    /// A record has about a kilobyte; a line longer than this isn't a record.
     static let lineBytesMaximum = 256 << 10
 
     /// Calls `body` with each line, without its newline, from the descriptor's position to the end.

@@ -22,13 +22,13 @@ package struct RecordChain {
     package enum Kind: String {
         /// The line was changed, or lines before it are missing.
         case changed
-        /// It follows another line than the one before it.
+        /// The line is chained to a line other than the one before it.
         case moved
         /// Not a record with a hash at its end.
         case unreadable
         /// A part of a line.
         case torn
-        /// It begins a chain where one should go on.
+        /// The line starts a new chain where the old one should continue.
         case begunAgain = "begun-anew"
     }
 
@@ -40,18 +40,18 @@ package struct RecordChain {
         package var kind: Kind
         /// The line that it does follow, where that is known.
         package var follows: (file: Int, line: Int)?
-        /// To look for that line; nil where there is no use in it.
+        /// The bytes needed to search for that line; nil if a search is pointless.
         fileprivate let body: [UInt8]?
         fileprivate let chain: [UInt8]
     }
 
     package private(set) var lines = 0
     package private(set) var breaks: [Break] = []
-    /// More than are kept.
+    /// Counts all breaks, including those that aren't stored.
     package private(set) var breakCount = 0
-    /// False where the first line is older lines' to prove, and these are gone.
+    /// False if verifying the first line needs older lines that are gone.
     package private(set) var isFirstLineProved = true
-    /// That one, until a line says which one it follows.
+    /// The unverified first line, kept until a later line states which hash it follows.
     private var first: (body: [UInt8], chain: [UInt8])?
     private var hasCut = false
 
@@ -63,7 +63,7 @@ package struct RecordChain {
     private var isUncertain = false
     private let mayLackBeginning: Bool
 
-    /// - Parameter mayLackBeginning: whether older files have been dropped in the order of things.
+    /// - Parameter mayLackBeginning: whether older files have been dropped by normal rotation.
     package init(mayLackBeginning: Bool) { self.mayLackBeginning = mayLackBeginning }
 
     package static let beginning = [UInt8](repeating: 0, count: 32)
@@ -99,7 +99,7 @@ package struct RecordChain {
         {
             return found(.torn, file, number)
         }
-        // What was wrong with the line before explains this one.
+        // The previous line's fault explains this mismatch.
         if isUncertain { return }
         if previous == nil, mayLackBeginning {
             isFirstLineProved = false
@@ -118,7 +118,7 @@ package struct RecordChain {
         self.first = nil
     }
 
-    /// To be called behind the last line.
+    /// To be called after the last line.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
         found(.changed, 0, 1)
@@ -187,7 +187,7 @@ package struct RecordChain {
         let digits = line[(start + markerBytes)..<(line.count - 2)]
         guard isMarker(line, at: start), line.last == UInt8(ascii: "}"),
             line[line.count - 2] == UInt8(ascii: "\""),
-            // One spelling for one hash.
+            // Refuse uppercase digits, so that each hash has one spelling.
             !digits.contains(where: { (UInt8(ascii: "A")...UInt8(ascii: "F")).contains($0) }),
             let chain = [UInt8](hex: String(decoding: digits, as: UTF8.self))
         else { return nil }

@@ -58,7 +58,7 @@ package struct RecordLine {
         self.received = received
     }
 
-    /// What isn't of a flow: a signature, a gap, or what was removed.
+    /// Whether a line isn't about a flow: a signature, a gap, or a notice of removal.
     static func isAside(_ line: UnsafeRawBufferPointer) -> Bool {
         isSignature(line) || hasEvent(line, #"","event":"gap","#) || hasEvent(line, cut) || isRemoval(line)
     }
@@ -135,7 +135,7 @@ package struct RecordLine {
             let hit = memchr(base + position + 1, 0x22, line.count - position - 1)
         {
             position = UnsafeRawPointer(hit) - base
-            // One behind an odd number of backslashes belongs to the text.
+            // A quotation mark after an odd number of backslashes is part of the text.
             var slashes = 0
             while line[position - 1 - slashes] == UInt8(ascii: "\\") { slashes += 1 }
             if slashes % 2 == 0 { return position }

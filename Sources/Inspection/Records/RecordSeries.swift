@@ -6,7 +6,7 @@ import Identity
 import Primitives
 
 package struct RecordSeries {
-    /// Of the file that is written: `…/INSTANCE.jsonl`. It may be missing.
+    /// The path of the file that is written: `…/INSTANCE.jsonl`. It may be missing.
     package let base: String
     /// `namespace/name`, as the directories say it.
     package let workload: String
@@ -123,7 +123,7 @@ package final class OpenSeries {
     }
 }
 
-/// What tells two files apart, whatever they are called.
+/// Identifies a file regardless of its name.
 struct FileIdentity: Hashable {
     let device: UInt
     let number: UInt
@@ -155,7 +155,7 @@ extension [StoredRecords] {
         for file in self {
             let descriptor = open(file.path, O_RDONLY | O_CLOEXEC)
             guard let identity = FileIdentity(descriptor: descriptor) else {
-                // One that is gone was dropped in due course.
+                // A missing file was dropped in normal operation.
                 if errno != ENOENT { unread.append(file.path) }
                 continue
             }

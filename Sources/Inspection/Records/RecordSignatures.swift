@@ -1,4 +1,4 @@
-// Who signed the lines of a records file, and whether enough of them are signed.
+// Checks who signed the lines of a records file, and whether enough of them are signed.
 //
 // Theory of operation
 //
@@ -21,7 +21,7 @@ package struct RecordSignatures {
         case unsigned
         /// Signed for another instance, or by another identity than the records tell of.
         case otherSigner = "other-signer"
-        /// The trust domain doesn't stand by the certificate.
+        /// The trust domain doesn't trust the certificate.
         case untrusted
     }
 
@@ -34,14 +34,14 @@ package struct RecordSignatures {
 
     package private(set) var findings: [Finding] = []
     package private(set) var findingCount = 0
-    /// Good ones.
+    /// The number of valid signatures.
     package private(set) var count = 0
     /// The identities that signed, and the certificates' serial numbers, in their order.
     package private(set) var signers: [String] = []
     package private(set) var serials: [UInt64] = []
     /// Lines behind the last signature.
     package private(set) var unsignedTail = 0
-    /// The last line says that the sidecar ended in order.
+    /// The last line says that the sidecar ended cleanly.
     package private(set) var isEnded = false
 
     /// The trust domain's, and those that the caller names; empty where there is none.
@@ -49,7 +49,7 @@ package struct RecordSignatures {
     private let instance: String
     private let mayLackBeginning: Bool
     private var isFirstLine = true
-    /// Of the telling side of records that no signature covers yet.
+    /// The identities on the reporting side of records that no signature covers yet.
     private var tellers: Set<String> = []
     private var lastTeller: [UInt8] = []
     private var certificates: [[String]: Result<CertificateChain, CertificateError>] = [:]
@@ -151,12 +151,12 @@ package struct RecordSignatures {
         return instance.utf8.count != 32 || statement.instance.description == instance
     }
 
-    /// Whom the domain took the signer for, at that time; nil where it didn't.
+    /// The signer's identity, if the domain trusted it at that time; else nil.
     private mutating func judge(
         _ chain: CertificateChain, at time: WallTime, _ file: Int, _ number: Int
     ) -> String? {
         guard isAnybodyKnown else { return chain.leaf.identity?.description ?? "nobody" }
-        // What a certificate's end closes is recorded after it, and signed within its time.
+        // Flows closed by a certificate's expiry are recorded after it, and signed within the signature interval.
         let skew = Limits.peerClockSkew + Limits.recordSignatureInterval
         var failure: TrustError?
         for bundle in bundles {
@@ -183,7 +183,7 @@ package struct RecordSignatures {
                 CertificateChain(
                     leaf: try Certificate(canonical: leaf), issuer: try Certificate(canonical: issuer)))
         } catch { made = .failure(error) }
-        // A sidecar renews twice an hour; more than this is nobody's.
+        // A sidecar renews twice an hour; no real one has more certificates than this.
         if certificates.count < 4096 { certificates[texts] = made }
         return made
     }

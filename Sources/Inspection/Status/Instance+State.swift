@@ -12,7 +12,7 @@ extension Instance {
         }
     }
 
-    /// What is unusual about the policy that it decides by, or its mode; nil before the first policy.
+    /// Any unusual state of the instance's policy, or else its mode; nil before the first policy.
     var policyState: String? {
         let policy = report["policy"]
         guard let mode = policy["mode"].text else {

@@ -1,4 +1,4 @@
-// What a running sidecar decides by, from its admin socket's answers.
+// The configuration that a running sidecar enforces, read from its admin socket.
 
 import HostSupport
 import Identity
@@ -7,7 +7,7 @@ import SidecarProtocol
 import Workloads
 
 extension WorkloadConfiguration {
-    /// Who a workload is and what it permits, from the answer to `GET /config`. Nil where that isn't one.
+    /// Reads a workload's identity and permissions from the answer to `GET /config`. Nil for a malformed answer.
     package init?(told json: JSON) {
         guard let name = json["workload"].text, let namespace = json["namespace"].text,
             let workload = try? WorkloadName(namespace: namespace, name: name),

@@ -1,4 +1,4 @@
-// What is wrong with a workload's strong state, as its sidecar says, for `mesh status`, `check` and `why`.
+// A problem with a workload's strong state, as its sidecar reports it, for `mesh status`, `check` and `why`.
 
 import HostClient
 import HostSupport
@@ -17,7 +17,7 @@ extension Instance {
         return StateTrouble(stops: told["stops"].bool == true, text: text, fix: told["fix"].text ?? "")
     }
 
-    /// Its sidecar is ready, and so is the state that its program would find.
+    /// The instance's sidecar is ready, and so is the state that its program would find.
     package var isReady: Bool { report["ready"].bool == true && stateTrouble?.stops != true }
 
     /// Two lines, like a refusal; empty where nothing is wrong.

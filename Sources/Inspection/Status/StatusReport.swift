@@ -65,7 +65,7 @@ package enum StatusReport {
         let egress = report["egress"].list.compactMap(\.text)
         if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
         facts.add(["directory", instance.directory])
-        // Facts have no titles: what remains of their line is its end.
+        // The facts table has no titles, so its header is just a newline.
         return facts.text + published(report["published"].list) + channels(report)
             + calls(report["calls"].list) + instances(report["calls"].list) + peers(report["peers"].list)
     }
@@ -120,7 +120,7 @@ package enum StatusReport {
         return "\n" + table.text
     }
 
-    /// Who takes the flows of its calls.
+    /// The table of instances that receive the flows of the workload's calls.
     private static func instances(_ calls: [JSON]) -> String {
         var table = Table([
             "INSTANCE", "OF", "VERSION", "HOST", "ZONE", "NEAR", ">LATENCY", ">FLOWS", ">SHARE", "LEFT OUT",

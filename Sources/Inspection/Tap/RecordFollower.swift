@@ -1,4 +1,4 @@
-// What sidecars append to their records, as they do, over rotation.
+// Follows the records that sidecars append, across file rotation.
 
 import Glibc
 
@@ -29,7 +29,7 @@ package final class RecordFollower {
         read(&lines)
         // No more than a few files can have been filled since.
         for _ in 0..<8 where isReplaced {
-            // What came between the reading and the renaming.
+            // Read lines appended between the last read and the rename.
             read(&lines)
             let next = open(path, O_RDONLY | O_CLOEXEC)
             guard next >= 0 else { break }
@@ -50,7 +50,7 @@ package final class RecordFollower {
     private func read(_ lines: inout [[UInt8]]) {
         guard descriptor >= 0 else { return }
         var buffer = [UInt8](repeating: 0, count: 65_536)
-        // A turn has an end, also where the file grows as fast as it is read.
+        // Bound each call, in case the file grows as fast as it is read.
         var budget = 16 << 20
         while budget > 0 {
             let count = Glibc.read(descriptor, &buffer, buffer.count)

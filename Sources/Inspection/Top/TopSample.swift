@@ -1,4 +1,4 @@
-// One instance at one moment, from its sidecar's status and metrics.
+// A sample of an instance at one moment, from its sidecar's status and metrics.
 
 import HostClient
 import HostSupport
@@ -65,7 +65,7 @@ struct TopSample {
 
     private static func count(_ value: Double?) -> Int { Int(exactly: (value ?? 0).rounded()) ?? 0 }
 
-    /// The sum of each metric's samples; of what queues drop, those of records alone.
+    /// The sum of each metric's samples. Queue drops count only for records.
     private static func sums(of metrics: String) -> [String: Double] {
         var sums: [String: Double] = [:]
         for line in metrics.split(separator: "\n") where !line.hasPrefix("#") {

@@ -1,4 +1,4 @@
-// One host's rows of `mesh top`, each with its rates since the look before.
+// A host's rows of `mesh top`, each with its rates since the previous sample.
 
 import HostClient
 import HostSupport

@@ -1,9 +1,9 @@
-// One flow as both of its sidecars tell it, joined. Pure: from records to a timeline and differences.
+// Joins both sidecars' records of a flow. Pure: from records to a timeline and differences.
 
 import HostSupport
 
 package struct FlowTrace {
-    /// Which sidecar tells.
+    /// The reporting sidecar.
     enum Side: String, CaseIterable {
         case caller
         case callee
@@ -34,7 +34,7 @@ package struct FlowTrace {
         var isEnd: Bool { event == "close" || event == "refused" }
     }
 
-    /// What the two ends don't say alike.
+    /// A value on which the two ends disagree.
     struct Difference: Equatable {
         let what: String
         let caller: String
@@ -65,7 +65,7 @@ package struct FlowTrace {
         return true
     }
 
-    /// Behind all that isn't later: records mostly come in time's order.
+    /// Searches backwards for the insertion point, since records mostly arrive in time order.
     private func position(of time: String) -> Int {
         var position = entries.count
         while position > 0, time < entries[position - 1].time { position -= 1 }
@@ -80,7 +80,7 @@ package struct FlowTrace {
         }
     }
 
-    /// What an end said last: its end, where the flow has one, else what it says now.
+    /// A side's latest entry: its closing record if the flow has ended, else its current state.
     func last(_ side: Side) -> Entry? {
         let own = entries.filter { $0.side == side }
         return own.last(where: \.isEnd) ?? own.last(where: \.isLive) ?? own.last
@@ -134,7 +134,7 @@ package struct FlowTrace {
     }
 }
 
-/// The flows whose ids begin with some digits: one, it is hoped.
+/// The flows whose ids begin with a prefix; ideally exactly one.
 package struct FlowSearch {
     let prefix: String
     package private(set) var traces: [String: FlowTrace] = [:]

@@ -26,7 +26,8 @@ package struct TraceReport {
         return "flow \(trace.id): \(flow.name("src")) -> \(flow.name("dst")) \(port)"
     }
 
-    /// Who, once; and what each end adds. Where the ends name different identities, the differences say so.
+    /// Lists the identities once, with the details that each end adds. Where the ends name different identities, the differences
+    /// say so.
     private var ends: String {
         guard let any = trace.last(.caller) ?? trace.last(.callee) else { return "" }
         var facts = Table(["", ""])
@@ -45,7 +46,7 @@ package struct TraceReport {
                     + "\(entry.record["verdict"].text ?? "?") by \(entry.record["rule"].text ?? "?")",
             ])
         }
-        // Facts have no titles: what remains of their line is its end.
+        // The facts table has no titles, so its header is just a newline.
         return String(facts.text.drop { $0 == "\n" })
     }
 

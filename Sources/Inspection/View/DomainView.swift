@@ -69,7 +69,7 @@ package struct DomainView {
         known.removeAll { $0.hostStatus.host != host }
     }
 
-    /// Of those that are shared: NAME or NAMESPACE/NAME, also with an instance's number.
+    /// The shared workloads that match NAME or NAMESPACE/NAME, also with an instance's number.
     package func workloads(called text: String) -> [WorkloadName] {
         let name = MeshNames.dashed(InstanceName(text).workload)
         return shared.filter { $0.description == name || $0.name == name }.sorted()

@@ -1,4 +1,4 @@
-// One host's part of an answer, in the same form for the command that is typed here and for other hosts.
+// A host's part of an answer, in the same form for a local command and for other hosts.
 
 import HostClient
 import HostSupport
@@ -133,12 +133,12 @@ package struct HostReports {
         }
     }
 
-    /// Of each file: some hundred records.
+    /// The bytes read from each file's end: some hundred records.
     private static let tailBytes = 1 << 18
     /// Files of other workloads that are searched for calls to the named one, the last written first.
     private static let callersMaximum = 64
 
-    /// One for each instance, as `ExplainedEnd` reads it.
+    /// A report for each instance, as `ExplainedEnd` reads it.
     package static func told(by instances: [Instance]) -> [JSON] {
         let configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
         let certificates = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })

@@ -1,4 +1,4 @@
-// Refusals, each once however often it came.
+// Refusals, with repeats merged.
 
 import HostClient
 import HostSupport
@@ -14,7 +14,7 @@ package struct RefusalList {
         var rule: String
     }
 
-    /// Of one instance: records of it, and what its sidecar has counted.
+    /// An instance's counts of a refusal: from its records, and from its sidecar's counter.
     private struct Tally {
         var records = 0
         var counted = 0

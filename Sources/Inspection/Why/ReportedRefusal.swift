@@ -1,4 +1,4 @@
-// One refusal in words: what was tried, why it wasn't to be, and what to do.
+// A refusal as text: what was tried, why it was refused, and what to do.
 
 import HostClient
 import HostSupport
@@ -8,22 +8,22 @@ import SidecarProtocol
 import Workloads
 
 package struct ReportedRefusal {
-    /// Whose sidecar told it: `namespace/name`.
+    /// The workload whose sidecar reported the refusal: `namespace/name`.
     let workload: String
     let record: Flow
-    /// Of the newest one.
+    /// The time of the newest occurrence.
     var time: String
     package var count = 1
     /// The callee's configuration, where it runs on this host or the domain keeps it.
     @Boxed package var callee: WorkloadConfiguration?
     /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
     var isForeseen = false
-    /// Nil for this one.
+    /// Nil for the local host.
     var host: String?
 
     var isOutbound: Bool { record.json["direction"].text == "outbound" }
 
-    /// What both ends' records say alike.
+    /// The fields that both ends' records have in common.
     var ends: [String] {
         ["src", "dst"].map { record.json[$0]["identity"].text ?? "" }
             + [record.json["port"].integer.map(String.init) ?? "", rule]
@@ -43,7 +43,7 @@ package struct ReportedRefusal {
 
     package var rule: String {
         let rule = record.json["rule"].text ?? ""
-        // One that allows says nothing of why the flow failed afterwards.
+        // A rule that allows says nothing of why the flow failed afterwards.
         guard record.verdict == "allow" || rule.isEmpty else { return rule }
         return switch record.json["reason"].text ?? "" {
         case "workload-refused": Remedy.down
@@ -53,7 +53,7 @@ package struct ReportedRefusal {
         }
     }
 
-    /// By the callee's configuration where that is known, else as the record has it; for an older record, as it would be today.
+    /// The remedy: from the callee's configuration if known, else from the record. An older record gets today's remedy.
     var fix: String? {
         var refusal = Remedy.Refusal(
             rule: rule, direction: isOutbound ? .outbound : .inbound, source: name("src"),
