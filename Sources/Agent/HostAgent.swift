@@ -42,7 +42,7 @@ final class HostAgent {
     private var connections: Set<pid_t> = []
     /// Since when each `HomeChange` has been due, by its title.
     private var takeovers: [String: Int] = [:]
-    /// Whether a takeover may be near, which is worth more frequent looks.
+    /// Whether a takeover may be near, which is worth more frequent checks.
     private var isTakeoverPending = false
 
     static func run() -> Never {
@@ -50,7 +50,7 @@ final class HostAgent {
         exit(1)
     }
 
-    /// Its listener, and the channel to the workload behind that.
+    /// The agent's listener, and the channel to the workload that provides it.
     private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
     private static func log(_ subject: String, _ error: any Error) {
@@ -131,7 +131,7 @@ final class HostAgent {
         let known = try VolumeGroup.known(paths)
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: 0) { try SiteAgent(paths).run() } }
-        // Its questions would keep an idle runner alive.
+        // The agent's queries would keep an idle runner alive.
         if !hasSites, DomainHosts.running(paths) == nil, known.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }

@@ -56,7 +56,7 @@ struct AlertRequest {
         }
     }
 
-    /// As a config file of curl has them.
+    /// The options as a curl config file.
     var configuration: String {
         options.map { name, value in
             name

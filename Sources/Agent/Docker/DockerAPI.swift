@@ -1,4 +1,4 @@
-// `mesh docker-api NAMESPACE FOLDER`: the reading part of docker's Engine API, for the containers of one project.
+// `mesh docker-api NAMESPACE DIRECTORY`: the reading part of docker's Engine API, for the containers of one project.
 //
 // Theory of operation
 //
@@ -125,7 +125,7 @@ package struct DockerAPI {
         }
     }
 
-    /// By its name, or by a beginning of its id that no other has.
+    /// Finds a container by its name, or by a unique prefix of its id.
     static func find(_ text: String, among all: [DockerContainer]) -> DockerContainer? {
         let name = text.hasPrefix("/") ? String(text.dropFirst()) : text
         if let named = all.first(where: { $0.name == name }) { return named }

@@ -1,4 +1,4 @@
-// One instance of a service, in the terms of docker's Engine API. Pure.
+// An instance of a service, in the terms of docker's Engine API. Pure.
 //
 // Variables, a command's arguments and mounts are not part of it, so no answer can show them: they may hold secrets.
 
@@ -13,7 +13,7 @@ struct DockerContainer: Equatable {
     let slot: Slot
     var state = State.created
     var health: ManagedWorkload.Health.State?
-    /// Nil for this one.
+    /// Nil for the local host.
     var host: String?
     /// On this host the launcher's process id; on another one the version of its spec.
     var run = 0
@@ -34,7 +34,7 @@ struct DockerContainer: Equatable {
     var exposed: [String] = []
     var published: [Publication] = []
     var limits = ResourceLimits()
-    /// By which the program that asks reaches it.
+    /// The address at which the requesting program reaches the container.
     var address = ""
 
     init(_ slot: Slot) { self.slot = slot }

@@ -12,11 +12,11 @@ import Workloads
 
 struct DockerProject {
     let namespace: String
-    /// Of the workload that asks.
+    /// The instance directory of the requesting workload.
     let instanceDirectory: String
     let paths: MeshPaths
 
-    /// Waits for a runner that is starting again. One that doesn't hear the domain tells of this host alone.
+    /// Waits for a runner that is starting again. A runner that doesn't hear the domain reports this host alone.
     func awaitedContainers() throws(CommandError) -> [DockerContainer] {
         let start = monotonicMilliseconds()
         while case let waited = monotonicMilliseconds() - start, waited < 15_000 {
@@ -68,7 +68,7 @@ struct DockerProject {
         return container
     }
 
-    /// Of another host. One of an earlier release tells its claims alone.
+    /// The containers of another host. A host of an earlier release reports only its assignments.
     private func containers(of status: HostStatus) -> [DockerContainer] {
         let now = WallTime.current()
         let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
@@ -104,7 +104,7 @@ struct DockerProject {
         return container
     }
 
-    /// Of `last_end` as `mesh ps --json` has it; 1 for an end without a code.
+    /// The exit code in `last_end` as `mesh ps --json` has it; 1 for an end without a code.
     static func exitCode(_ end: String) -> Int {
         for (prefix, base) in [("exit code ", 0), ("signal ", 128)] where end.hasPrefix(prefix) {
             return UInt8(end.dropFirst(prefix.count).prefix(while: \.isNumber)).map { base + Int($0) } ?? 1
@@ -132,7 +132,7 @@ struct DockerProject {
     private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?) -> DockerContainer {
         var container = bare
         let name = container.slot.workload
-        // A service that the asking one may not call has none.
+        // A service that the requesting workload may not call has no address.
         container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
         let order = OrderScope.allCases.lazy.compactMap {
             StoredOrders.order(PlacementOrder.key(of: name), $0, in: paths)

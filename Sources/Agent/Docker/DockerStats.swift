@@ -1,4 +1,4 @@
-// `GET /containers/ID/stats`: a program's processor time and memory. One that doesn't run has zeros, as it has with docker.
+// `GET /containers/ID/stats`: a program's processor time and memory. A stopped program has zeros, as it has with docker.
 
 import CLinuxShims
 import Glibc
@@ -11,7 +11,7 @@ struct DockerStats {
         /// In seconds since 1970.
         var time = 0
         var usage = ProcessUsage()
-        /// Of a clock that never steps.
+        /// The time on a monotonic clock.
         var milliseconds = 0
     }
 
@@ -21,7 +21,7 @@ struct DockerStats {
     private let container: DockerContainer
     /// Readable once the launcher has ended, whose id may then be another process's; -1 where none runs here.
     private let launcher: Int32
-    /// Its place among the service's running instances on its host.
+    /// The container's index among the service's running instances on its host.
     private let rank: Int
     private let others: DomainUsage
 

@@ -1,5 +1,5 @@
-// The use of programs on other hosts, as in `mesh top`. A dashboard has a connection for each container, and each of them
-// is a process, so they share one answer: the hosts are asked once for all.
+// The resource usage of programs on other hosts, as in `mesh top`. A dashboard has a connection for each container, and each of
+// them is a process, so they share one answer: the hosts are asked once for all.
 
 import HostClient
 import HostSupport

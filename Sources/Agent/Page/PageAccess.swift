@@ -37,7 +37,7 @@ package struct PageAccess {
         try KeyFiles.random().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
-    /// The way in, where this is the word that holds. It never does again.
+    /// Grants access if `text` is the current one-time word, which is then used up.
     func redeem(_ text: String) -> HTTPResponse? {
         guard let next = try? PageAccess.secret() else { return nil }
         let isRight = word.update { word in
@@ -58,7 +58,7 @@ package struct PageAccess {
         isEqualInConstantTime(Array(directory.utf8), Array(text.utf8))
     }
 
-    /// Whether it comes from a browser that had a word, and not on behalf of another site.
+    /// Whether the request comes from a browser that had a word, and not on behalf of another site.
     func mayReadData(_ request: HTTPRequest) -> Bool {
         let cookies = (request.headers["cookie"] ?? "").split { $0 == ";" || $0 == " " }
         return ["same-origin", "none", nil].contains(request.headers["sec-fetch-site"])

@@ -1,22 +1,22 @@
-// One relayed connection, and what each side says on its way to the other.
+// A relayed connection, with the bytes in transit in each direction.
 
 import CLinuxShims
 import Glibc
 import SystemIO
 
-/// One side of a connection.
+/// A side of a connection.
 struct RelaySide {
     let socket: Int32
-    /// What it hasn't taken yet.
+    /// Bytes not yet written to this side.
     var waiting: ArraySlice<UInt8> = []
-    /// It has said all.
+    /// Whether this side has finished sending.
     var hasEnded = false
-    /// What epoll looks for, as EPOLL* bits.
+    /// The events that epoll watches for, as EPOLL* bits.
     var watched: UInt32 = 0
 
     init(_ socket: Int32) { self.socket = socket }
 
-    /// Sends what waits. False: the socket has failed.
+    /// Sends the pending bytes. Returns false if the socket has failed.
     mutating func flush() -> Bool {
         while !waiting.isEmpty {
             let count = waiting.withUnsafeBytes {
@@ -36,9 +36,9 @@ struct RelaySide {
 final class RelayConnection {
     enum State: Equatable {
         case goesOn
-        /// Both sides have said all.
+        /// Both sides have finished sending.
         case ended
-        /// One of them is gone; the other sees a reset.
+        /// A side is gone; the other sees a reset.
         case failed
     }
 
@@ -53,7 +53,7 @@ final class RelayConnection {
 
     /// Does what a socket is ready for.
     ///
-    /// - Parameter scratch: for what is on its way; its content is nobody's afterwards.
+    /// - Parameter scratch: a buffer for bytes in transit; its content isn't needed afterwards.
     func proceed(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {
         guard isConnected else {
             isConnected = Socket.failure(of: callee.socket) == 0
@@ -69,7 +69,7 @@ final class RelayConnection {
             : RelayConnection.pass(&callee, &client, scratch)
     }
 
-    /// Passes on what one side has said. Level-triggered: what is left is told again.
+    /// Forwards one side's input. epoll is level-triggered, so unread input is reported again.
     private static func pass(
         _ from: inout RelaySide, _ to: inout RelaySide, _ scratch: UnsafeMutableRawBufferPointer
     ) -> State {
@@ -89,8 +89,7 @@ final class RelayConnection {
         return .goesOn
     }
 
-    /// Tells epoll what each side is to be looked at for: words as long as the other side takes them, and room for what
-    /// waits.
+    /// Sets each side's epoll events: input while the other side keeps up, and output while bytes are pending.
     func watch(_ epoll: Int32) {
         func events(_ side: RelaySide, _ other: RelaySide) -> UInt32 {
             let reads = !side.hasEnded && other.waiting.isEmpty

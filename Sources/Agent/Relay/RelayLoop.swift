@@ -7,20 +7,20 @@ import HostSupport
 import SystemIO
 
 final class RelayLoop {
-    /// Beside connections: streams, listeners, epoll.
+    /// Descriptors other than connections: streams, listeners, epoll.
     static let otherDescriptors = 64
     private static let scratchBytes = 256 << 10
-    /// Connections that are taken before others are heard.
+    /// The most connections accepted before other events are handled.
     private static let acceptsMaximum = 64
 
     private let channel: Int32
     private let epoll = mesh_epoll_create()
     private let connectionsMaximum: Int
-    /// Whom a listener's connections call.
+    /// The address to which each listener's connections are relayed.
     private var callees: [Int32: ResolvedAddress] = [:]
-    /// By both of their sockets.
+    /// Keyed by both sockets of each connection.
     private var connections: [Int32: RelayConnection] = [:]
-    /// Those of this turn that are to be closed.
+    /// The connections to close at the end of this iteration.
     private var over: [(connection: RelayConnection, isReset: Bool)] = []
     /// Whether the listeners wait until some connection has ended.
     private var isFull = false
@@ -41,7 +41,7 @@ final class RelayLoop {
     func run() {
         var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
         while true {
-            // Full for want of memory or of the system's descriptors, it tries again by itself.
+            // The loop may be full for lack of memory or system descriptors, so it retries after a timeout.
             let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), isFull ? 1_000 : -1)
             if isFull { listen(true) }
             for entry in ready.prefix(Int(max(0, count))) {
@@ -53,7 +53,7 @@ final class RelayLoop {
                     proceed(connection, entry)
                 }
             }
-            // Only now: a number that is free again would get what is still to be told of its former owner.
+            // Close only now: a reused descriptor would get the pending events of its former connection.
             for (connection, isReset) in over { connection.close(isReset: isReset) }
             over.removeAll()
         }
@@ -81,7 +81,7 @@ final class RelayLoop {
         return true
     }
 
-    /// Listeners that aren't looked at keep who comes waiting.
+    /// While the listeners aren't watched, new clients wait in the backlog.
     private func listen(_ isOn: Bool) {
         guard isFull == isOn else { return }
         isFull = !isOn
@@ -111,7 +111,7 @@ final class RelayLoop {
             let callee = Socket.make(address.socketFamily, isBlocking: false)
         else { return false }
         Socket.set(.noDelay, on: callee)
-        // A failure is seen like one that comes later.
+        // An immediate failure is detected the same way as a later one.
         _ = Socket.connect(callee, to: address)
         let connection = RelayConnection(client: client, callee: callee)
         (connections[client], connections[callee]) = (connection, connection)

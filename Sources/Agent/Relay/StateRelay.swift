@@ -1,4 +1,4 @@
-// What runs in place of a service that mesh's own state answers: connections to 6379 are passed on to `state.mesh`.
+// The program that runs in place of a service that mesh's own state answers: connections to 6379 are passed on to `state.mesh`.
 // With arguments (`web.shop.mesh:9090`) it does the same for each of these ports, in place of a Kubernetes Service.
 
 import CLinuxShims
@@ -27,7 +27,7 @@ package enum StateRelay {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let most = max(1, Int(clamping: limit.rlim_cur / 2) - RelayLoop.otherDescriptors)
-        // The other end stays open, so that it goes on until it is asked to end.
+        // The other end stays open, so that the loop runs until it is asked to end.
         RelayLoop(channel: ends.0, connectionsMaximum: most).run()
         exit(0)
     }

@@ -14,7 +14,7 @@ final class ProgramServer {
     private var process: pid_t = 0
     private var input: Int32 = -1
     private var outputs: [(descriptor: Int32, frame: ProgramFrame)] = []
-    /// An empty one ends the input.
+    /// An empty chunk ends the input.
     private var waiting: [ArraySlice<UInt8>] = []
 
     init(_ query: HostQuery, _ server: QueryServer) throws {

@@ -15,7 +15,7 @@ final class VolumeRequests {
     private let paths: MeshPaths
     private let own: HostPeer
     let hosts: DomainHosts
-    /// To the host that a move goes to, kept from the first pass for the last one.
+    /// The link to the host that a move goes to, kept from the first pass for the last one.
     private var target: HostLink?
     /// See `MoveStop`.
     private var resumptions: [[UInt8]] = []
@@ -96,7 +96,7 @@ final class VolumeRequests {
             }
             try copy.publish(record)
         }
-        // From the time when the service had other volumes.
+        // Copies from the time when the service had other volumes.
         for older in records.copies(of: record.volumes) where older.volumes != record.volumes {
             let isReplaced = try older.volumes.allSatisfy { volume in
                 try record.volumes.contains(volume)

@@ -116,7 +116,7 @@ package final class HostUpgrade {
 
     // MARK: Files
 
-    /// An upgrade that is repeated, or comes back for its leaders, keeps those of its first attempt.
+    /// An upgrade that is repeated, or comes back for its leaders, keeps the saved executables of its first attempt.
     private func keepFormer() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)

@@ -137,7 +137,7 @@ struct Installation {
         /// In the order of their replacement.
         var sidecars: [RunningSidecar] = []
         var needsNewNode = false
-        /// Its own workloads begin again with it.
+        /// The runner's own workloads restart with it.
         var needsNewRunner = false
         var notes: [String] = []
 

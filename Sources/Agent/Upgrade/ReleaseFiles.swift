@@ -23,7 +23,7 @@ package enum ReleaseFile: String, CaseIterable {
 
     func path(in directory: String) -> String { directory + "/" + rawValue }
 
-    /// Writes it beside its place, to which `commit` moves it.
+    /// Writes the file beside its final path, to which `commit` moves it.
     ///
     /// - Parameter next: gives its content in pieces, and an empty one at the end.
     func prepare(in directory: String, digest: String?, _ next: () throws -> [UInt8]) throws {
@@ -105,7 +105,7 @@ package final class HeldFile {
 
     deinit { close(descriptor) }
 
-    /// From its beginning, with an empty one at the end.
+    /// Reads the file in pieces from its beginning. An empty piece marks the end.
     func pieces() -> () throws -> [UInt8] {
         var offset: off_t = 0
         return { [self] in

@@ -1,4 +1,4 @@
-// One sidecar, and its replacement by the executable that is installed now. Its launcher starts the next one.
+// A sidecar, and its replacement by the executable that is installed now. Its launcher starts the next one.
 
 import Glibc
 import HostClient
@@ -13,12 +13,12 @@ struct RunningSidecar {
     /// The answer to `GET /replace`; nil from an earlier release, which can only be killed.
     private let facts: JSON?
     private let launcher: pid_t
-    /// The launcher's, before the replacement.
+    /// The launcher's children, before the replacement.
     private let children: Set<pid_t>
 
-    /// For a strong replica to catch up, and for a former release to come back.
+    /// The time for a strong replica to catch up, and for a former release to come back.
     static let recoverySeconds = 60
-    /// For an answer, in milliseconds. A busy sidecar mustn't be taken for a silent one.
+    /// The timeout for an answer, in milliseconds. A busy sidecar mustn't be taken for a silent one.
     static let timeout = 15_000
 
     init(_ instance: Instance, process: pid_t, hasOthers: Bool) {
@@ -34,7 +34,7 @@ struct RunningSidecar {
     var leads: Bool { facts?["role"].text == "leader" }
     private var handsOver: Bool { facts?["hands_over"].bool == true }
 
-    /// Gateways go behind the workloads that they call, and leaders last.
+    /// Gateways are replaced after the workloads that they call, and leaders last.
     var rank: Int { leads ? 2 : handsOver ? 1 : 0 }
 
     /// Nil unless it is a success.
@@ -56,7 +56,7 @@ struct RunningSidecar {
         return Set(String(decoding: list, as: UTF8.self).split(separator: " ").compactMap { pid_t($0) })
     }
 
-    // MARK: What will be felt
+    // MARK: Expected disruption
 
     private var connections: (all: Int, inbound: Int) {
         let flows = (RunningSidecar.get("/flows", of: instance)?["flows"].list ?? []).filter {
@@ -88,7 +88,7 @@ struct RunningSidecar {
     /// - Returns: false where the workload has ended meanwhile.
     func replace(waitSeconds: Int, readySeconds: Int) throws(CommandError) -> Bool {
         let wait = hasOthers ? waitSeconds : 0
-        // Its role and readiness may have changed while others were replaced.
+        // The sidecar's role and readiness may have changed while others were replaced.
         let before = facts.flatMap { _ in RunningSidecar.get("/replace", of: instance) }
         let known = peers
         if facts == nil, wait > 0, post("/readiness", "unready") {

@@ -5,7 +5,7 @@ import HostSupport
 
 package struct UpgradeRequest: Equatable {
     package enum Step: String {
-        /// Says which files the host needs, and what will be felt.
+        /// Says which files the host needs, and which disruption to expect.
         case plan
         /// Takes `files`, whose pieces follow.
         case receive
@@ -18,7 +18,7 @@ package struct UpgradeRequest: Equatable {
     package static let secondsRange = 0...3_600
 
     package var step = Step.plan
-    /// Of one start.
+    /// Identifies one start of an upgrade.
     package var id = ""
     /// SHA-256, for each executable and perhaps the package.
     package var digests: [ReleaseFile: String]

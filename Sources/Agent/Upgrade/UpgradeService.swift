@@ -42,7 +42,7 @@ package struct UpgradeService {
     private func lock() throws(CommandError) -> Int32 {
         try KeyFiles.makeDirectory(paths.runtime)
         let lock = try create(lockFile)
-        // The last one may have reported its end a moment ago.
+        // The previous upgrade may have reported its end a moment ago.
         for _ in 0..<200 {
             if flock(lock, LOCK_EX | LOCK_NB) == 0 { return lock }
             usleep(10_000)
