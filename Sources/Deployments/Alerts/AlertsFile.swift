@@ -1,4 +1,4 @@
-// From a file with `alerts:` to its receivers, or to what is wrong with it. No message repeats an address or a password.
+// Compiles a file with `alerts:` to its receivers, or reports its errors. No message repeats an address or a password.
 
 import Applications
 import ConfigFiles

@@ -74,10 +74,10 @@ package struct AppliedCompose {
         }
     }
 
-    /// What keeps the project from being applied.
+    /// The findings that keep the project from being applied.
     package var refusals: [ComposeFinding] { plan.findings.filter(\.isRefusal) + missing }
 
-    /// Complains of all of them at once.
+    /// Throws all refusals at once.
     package func refuse() throws(ConfigurationFailure) {
         let problems = refusals.compactMap { finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
@@ -129,7 +129,7 @@ package struct AppliedCompose {
         }
     }
 
-    /// What is done otherwise than it is written, a line each.
+    /// The settings that are applied differently than written, a line each.
     package var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in
             // A service whose profile isn't chosen is no surprise.

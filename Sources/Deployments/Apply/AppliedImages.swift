@@ -8,7 +8,7 @@ import Images
 import Workloads
 
 package enum AppliedImages {
-    /// Brings those that aren't here, and takes over what each says of its own health.
+    /// Fetches missing images, and adopts each image's own health check.
     ///
     /// - Parameters:
     ///   - pulls: else only those that are here are looked at.
@@ -82,6 +82,6 @@ extension AppliedWorkload {
 }
 
 extension WorkloadSpec {
-    /// Its check, where that is the image's and not the file's.
+    /// The health check, if it comes from the image and not from the file.
     package var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
 }

@@ -82,7 +82,7 @@ package struct AppliedManifests {
             throw FileNote(line, ConfigurationError(what, fix: fix), file: path)
         }
         do throws(FileNote) { return try ComposeDocument.readAll(bytes, source) } catch {
-            // What other engines have left out is no YAML either.
+            // Unrendered placeholders of other template engines aren't valid YAML either.
             let lines = text.lines
             guard lines.indices.contains(error.line - 1), lines[error.line - 1].contains("{{"),
                 case .refused(let what, let fix) = ManifestText.unrendered
@@ -93,10 +93,10 @@ package struct AppliedManifests {
 
     package var findings: [ComposeFinding] { plan.findings + missing }
 
-    /// What keeps the manifests from being applied.
+    /// The findings that keep the manifests from being applied.
     package var refusals: [ComposeFinding] { findings.filter(\.isRefusal) }
 
-    /// Complains of all refusals at once, or writes what volumes consist of.
+    /// Throws all refusals at once, or else writes the volumes' files.
     ///
     /// - Parameter isDryRun: nothing is written.
     package func prepare(in paths: MeshPaths, isDryRun: Bool) throws {
@@ -111,7 +111,7 @@ package struct AppliedManifests {
         for file in plan.files { try AppliedManifests.write(file, in: paths) }
     }
 
-    /// In a volume, whose directories any user of an image may enter.
+    /// Writes a file in a volume, whose directories any user of an image may enter.
     private static func write(_ file: ManifestFile, in paths: MeshPaths) throws(CommandError) {
         let location = paths.volumeDirectory(file.path, of: file.namespace)
         var parent = FilePath.directory(of: paths.volumeDirectory("x", of: file.namespace))
@@ -131,7 +131,7 @@ package struct AppliedManifests {
         }
     }
 
-    /// What is done otherwise than it is written: the first line of each sort, and how many there are.
+    /// The settings that are applied differently than written: the first line of each kind, and their count.
     package var notes: [String] {
         var sorts: [(how: String, first: ComposeFinding, count: Int)] = []
         for finding in plan.findings {

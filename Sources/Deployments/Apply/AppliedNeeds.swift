@@ -1,4 +1,4 @@
-// What applied workloads need of each other, and of those that are kept already.
+// The dependencies of applied workloads on each other, and on workloads that are already managed.
 
 import HostClient
 import HostSupport

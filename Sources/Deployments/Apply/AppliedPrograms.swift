@@ -1,4 +1,4 @@
-// From the files of other tools to workloads: what their readers found, as a config of mesh's own.
+// Converts other tools' files to workloads with mesh's own config.
 
 import Applications
 import ConfigFiles
@@ -23,7 +23,7 @@ package struct AppliedPrograms {
         self.directory = directory
     }
 
-    /// Nil where the file is none of those.
+    /// Nil where the file has none of the supported formats.
     package func read(_ bytes: [UInt8]) throws -> [AppliedWorkload]? {
         guard let text = (try? SavedText.utf8(bytes)).map({ String(decoding: $0, as: UTF8.self) }) else {
             return nil
@@ -68,7 +68,7 @@ package struct AppliedPrograms {
             fix: "call it Procfile, or Procfile.NAME, if a shell is to run them")
     }
 
-    /// Of the directory's `.env`.
+    /// The variables of the directory's `.env`.
     private func variables() throws -> [String] {
         try ComposeDirectory.text(directory + "/.env").map(VariablesFile.read) ?? []
     }
@@ -80,7 +80,7 @@ package struct AppliedPrograms {
             userName: entry.map { String(cString: $0.pointee.pw_name) } ?? "\(geteuid())", userID: geteuid(),
             home: entry.map { String(cString: $0.pointee.pw_dir) } ?? "/",
             read: { path in
-                // One more byte tells a file that is too long.
+                // Reading one extra byte detects a file that is too long.
                 guard let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum + 1)
                 else {
                     return nil

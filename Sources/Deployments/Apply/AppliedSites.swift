@@ -43,7 +43,7 @@ package enum AppliedSites {
                 continue
             }
             try refuse(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
-            // Its order would take the name from the other one, if its own name comes first.
+            // This workload's order would take the site from the other workload, if its name sorts first.
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
                     site in
@@ -133,7 +133,7 @@ package enum AppliedSites {
             },
         ]
         let ports = Set(hints.first { !$0.isEmpty } ?? [])
-        // A trial doesn't fetch the image.
+        // A dry run doesn't fetch the image.
         if ports.contains(80) || ports.isEmpty && image == nil && !configuration.image.name.isEmpty {
             return 80
         }

@@ -9,7 +9,7 @@ import Workloads
 package enum AppliedTimes {
     private static let zones = "/usr/share/zoneinfo"
 
-    /// Refuses one of a time zone that nobody here knows, which the C library would take for UTC.
+    /// Refuses a time zone that this host doesn't know, which the C library would take for UTC.
     static func refuseUnknownZone(of configuration: WorkloadConfiguration, in source: String)
         throws(CommandError)
     {
@@ -18,7 +18,7 @@ package enum AppliedTimes {
             "\(source): \(configuration.workload): \(trouble.what)", fix: trouble.fix, exitCode: 2)
     }
 
-    /// What is wrong with its time zone on this host; nil where nothing is.
+    /// The error in the config's time zone on this host; nil if there is none.
     package static func trouble(of configuration: WorkloadConfiguration) -> ConfigurationError? {
         let named = [configuration.schedule.zone, configuration.placement.update.zone].compactMap { $0 }
         guard
@@ -38,7 +38,7 @@ package enum AppliedTimes {
                     : "write a name such as Europe/Berlin; \(zones) has them all"))
     }
 
-    /// What `mesh apply` says of one that has a schedule; nil for one that just runs.
+    /// The outcome that `mesh apply` prints for a scheduled workload; nil for one without a schedule.
     static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(CommandError) -> String? {
         guard spec.schedule.isSet else { return nil }
         let kept = try runner.list().first { $0.workload == spec.workload }

@@ -1,4 +1,4 @@
-// From what a compose file or a manifest comes to, to a spec for the runner.
+// Converts a workload of a compose file or manifest to a spec for the runner.
 
 import Applications
 import ConfigFiles

@@ -1,5 +1,4 @@
-// What services of a compose project need on the disk before they start: images that are built, and files that the
-// project itself holds.
+// Prepares what a compose project's services need on the disk before they start: built images, and the project's own files.
 
 import Applications
 import Glibc
@@ -12,9 +11,9 @@ import Workloads
 
 package struct ComposeNeeds {
     package let paths: MeshPaths
-    /// Whether images are fetched and built again that are here.
+    /// Whether existing images are fetched and built again.
     package let isFresh: Bool
-    /// Whether those that are built are built again, and others left alone.
+    /// Whether built images are rebuilt, while other images are left alone.
     package var rebuilds: Bool
 
     package init(paths: MeshPaths, isFresh: Bool, rebuilds: Bool = false) {
@@ -56,7 +55,7 @@ package struct ComposeNeeds {
 
     // MARK: Images
 
-    /// Where more is asked for than that there is one.
+    /// Handles pull policies that ask for more than the image's presence.
     private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.Pulling) throws(CommandError) {
         let store = ImageStore(paths: paths)
         if pulling == .never {
@@ -67,7 +66,7 @@ package struct ComposeNeeds {
         }
         if isFresh || pulling == .always {
             do throws(CommandError) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
-                // A file's habit is no reason to stay down while a registry is away.
+                // A file's pull policy is no reason to stay down while a registry is unreachable.
                 guard !isFresh, store.image(name) != nil else { throw error }
                 store.warnOfStale(name, error)
             }

@@ -32,7 +32,7 @@ package struct Deployment {
     private var steps: [Step] = []
     /// Port relays to remove.
     private var formerPortRelays: [(name: WorkloadName, scope: OrderScope)] = []
-    /// None in a trial where nothing is kept yet.
+    /// Empty in a dry run if no workload is managed yet.
     private var hosts: [OrderScope: DomainHosts] = [:]
     private let trustDomain: String?
     /// Their orders are sent again, even if nothing has changed.
@@ -304,7 +304,8 @@ package struct Deployment {
 }
 
 extension Need {
-    /// Each behind those that it needs, and else as they were. So no host hears of a change before that of its needs.
+    /// Sorts each item after its dependencies, and otherwise keeps the order. So no host hears of a change before that of its
+    /// needs.
     package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
         var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
         var sorted: [Item] = []

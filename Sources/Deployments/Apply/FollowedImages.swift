@@ -14,7 +14,7 @@ extension ImageStore {
             && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
     }
 
-    /// Fetches them again. Where a registry is away, the image that is here stays.
+    /// Fetches these images again. If a registry is unreachable, the local image stays.
     func follow(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) }) where isFetched(name) {
             do throws(CommandError) { _ = try bring(ImageSource(of: name), as: name) } catch {

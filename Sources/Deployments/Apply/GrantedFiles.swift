@@ -12,7 +12,7 @@ import Workloads
 package enum GrantedFiles {
     private static let bytesMaximum = 64 << 20
 
-    /// Gives each spec a hash of them. Comes before they are written.
+    /// Gives each spec a hash of its secrets and configs. Call this before they are written.
     static func mark(_ workloads: inout [AppliedWorkload], in paths: MeshPaths) {
         var hashes: [String: String] = [:]
         func hash(ofFile path: String) -> String? {

@@ -8,7 +8,7 @@ import Volumes
 import Workloads
 
 package enum IgnoredSettings {
-    /// Of one workload.
+    /// The limit for one workload.
     package static let maximum = 16
 
     /// The copies, backups and takeovers that miss some data of their workloads.

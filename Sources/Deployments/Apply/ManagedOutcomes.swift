@@ -21,7 +21,7 @@ package struct ManagedOutcomes {
         alerts = [JSON.Member(key: "alerts", value: .text(outcome))]
     }
 
-    /// mesh's own workloads belong to others, and are told only where they fail.
+    /// mesh's own workloads belong to others, and are reported only where they fail.
     package mutating func add(_ workload: WorkloadName, _ outcome: String, on hosts: [String] = []) {
         guard !workload.isHidden(besides: intruders) else { return }
         lines.append("\(workload): \(Table.visible(outcome))\n")

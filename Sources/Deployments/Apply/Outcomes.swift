@@ -1,7 +1,7 @@
 import HostClient
 import HostSupport
 
-/// What became of an order to several instances of a workload.
+/// The results of an order to several instances of a workload.
 package struct Outcomes {
     private let isJSON: Bool
     private var lines: [String] = []

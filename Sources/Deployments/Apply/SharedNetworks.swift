@@ -21,7 +21,7 @@ package struct SharedNetworks {
         let networks: [NetworkMembership]
     }
 
-    /// Those of the plan, with their links.
+    /// The workloads of the plan, with their links.
     private(set) var workloads: [ComposeWorkload]
     /// Specs of other projects that are linked with some of them.
     private var others: [WorkloadSpec] = []

@@ -1,4 +1,4 @@
-// What a spec changes of the one before it, and what that takes.
+// The difference between a spec and its predecessor, and how it is applied.
 
 import HostClient
 import Placement
@@ -8,11 +8,11 @@ import Workloads
 enum SpecChange: Equatable {
     case new
     case none
-    /// Its sidecar takes the keys over while the program runs.
+    /// The sidecar applies these keys while the program runs.
     case live([String])
-    /// Its runner does, and neither program nor sidecar notices.
+    /// The runner applies these keys, and neither program nor sidecar notices.
     case kept([String])
-    /// Only another start of the program does.
+    /// These keys need a restart of the program.
     case restart([String])
 
     init(from old: WorkloadSpec?, to new: AppliedWorkload, trustDomain: String?) {
@@ -40,7 +40,7 @@ enum SpecChange: Equatable {
         }
     }
 
-    /// As it is said beforehand.
+    /// The wording for a dry run.
     var plan: String {
         switch self {
         case .new: "would be started"

@@ -3,7 +3,7 @@
 import HostSupport
 
 package enum UnitSearch {
-    /// As systemd looks for them, but for its generators, whose units are only there while it runs.
+    /// systemd's search path, without the directories of generators, whose units exist only while systemd runs.
     private static let directories = [
         "/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system",
         "/usr/lib/systemd/system",

@@ -100,7 +100,7 @@ struct Buildah {
         return ImageSource(reference: "dir:\(directory)/image", title: name.familiar)
     }
 
-    /// Of this state directory alone, since several may share one store.
+    /// A tag unique to this state directory, since several may share one store.
     private func tag(_ name: ImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.full)".utf8)).prefix(8).hex
     }

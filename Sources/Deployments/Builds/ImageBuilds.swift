@@ -35,7 +35,7 @@ struct ImageBuilds {
 
     func makes(_ name: ImageName) -> Bool { names.contains(name) }
 
-    /// Each at most once.
+    /// Builds each image at most once.
     mutating func build(_ name: ImageName) throws(CommandError) {
         guard let service = open.removeValue(forKey: name), let order = service.build,
             isFresh || service.pulling == .builds || store.image(name) == nil
@@ -104,7 +104,7 @@ struct ImageBuilds {
 
     private typealias Bases = [String: (name: ImageName, image: StoredImage?)]
 
-    /// By the words that the Dockerfile has for them. Without an image, buildah fetches it.
+    /// The base images, by their names in the Dockerfile. buildah fetches any that has no stored image.
     private mutating func bases(
         of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
     ) throws(CommandError) -> Bases {

@@ -35,8 +35,8 @@ package struct ComposeDirectory {
         names.contains(name) || name.contains("compose.override.y")
     }
 
-    /// What is to be applied: the files that are named, or those of `COMPOSE_FILE`, or the project of the current
-    /// directory, or of the nearest one above it.
+    /// The files to apply: those that are named, or those of `COMPOSE_FILE`, or the project of the current directory, or of the
+    /// nearest one above it.
     package static func named(_ paths: [String], _ options: ComposeSelection?) throws(CommandError)
         -> [String]
     {
@@ -74,7 +74,7 @@ package struct ComposeDirectory {
         return paths.first { FileStatus($0) != nil }.map { [$0] } ?? []
     }
 
-    /// Whether a file is one of compose's, by its keys; what can't be read is one by its name.
+    /// Whether a file is a compose file, judged by its keys, or by its name if it can't be read.
     package static func isOne(_ bytes: [UInt8], path: String) -> Bool {
         let source = ComposeSource(path: path, directory: "/")
         guard let text = try? SavedText.utf8(bytes) else { return false }
@@ -129,7 +129,7 @@ package struct ComposeDirectory {
 
     private static func tree(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
         do {
-            // One more byte tells a file that is too long.
+            // Reading one extra byte detects a file that is too long.
             let bytes = try FileContent.read(source.path, atMost: Limits.composeFileBytesMaximum + 1)
             return try ComposeDocument.read(try SOPSFile.plain(bytes, at: source.path), source)
         } catch let note as FileNote {

@@ -36,7 +36,7 @@ struct ComposeDocument {
         do throws(ConfigurationProblem) {
             return try compose(bytes, source)
         } catch {
-            // Spaces of another kind, where these are what is wrong.
+            // Retry with plain spaces, in case unusual ones caused the error.
             if let plain = SavedText.withPlainSpaces(bytes), let values = try? compose(plain, source) {
                 return values
             }
@@ -194,12 +194,12 @@ struct ComposeDocument {
                 own.append(.init(key: SavedText.trimmed(name.string), line: keyLine, value: value))
             }
         }
-        // The first to say something is heard: the mapping itself, then what it merges in its order.
+        // The first definition wins: the mapping's own keys, then the merged ones in their order.
         var seen = Set(own.map(\.key))
         return merged.filter { seen.insert($0.key).inserted } + own
     }
 
-    /// What `<<: *common` or `<<: [*a, *b]` brings.
+    /// The entries that `<<: *common` or `<<: [*a, *b]` merges in.
     private func merged(
         _ value: ComposeValue, _ line: Int
     ) throws(ConfigurationProblem) -> [ComposeValue.Entry] {

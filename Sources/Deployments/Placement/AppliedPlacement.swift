@@ -1,4 +1,4 @@
-// What a spec says of places and of what a host must have, from its config.
+// Derives a spec's placement and host requirements from its config.
 
 import Applications
 import Glibc
@@ -19,7 +19,7 @@ package enum AppliedPlacement {
             var workload = applied
             let configuration = workload.configuration
             try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.spec.source)
-            // Its state is where it runs, and one that begins elsewhere would have yet to hear of it.
+            // The state lives where the workload runs, and an instance started elsewhere wouldn't have it yet.
             if configuration.hasState { workload.spec.placement.endsFirst = true }
             if let host {
                 workload.spec.placement.conditions.append(
@@ -102,7 +102,7 @@ package enum AppliedPlacement {
             case .path(let path):
                 let whole = path.hasPrefix("/") ? path : "\(spec.directory)/\(path)"
                 let name = GeneratedVolume.name(ofFile: whole)
-                // What the program may change is changed where it lies.
+                // A path that the program may write is used in place.
                 guard volume.isReadOnly, let file = file(whole, as: name, &room) else {
                     spec.paths.append(whole)
                     continue

@@ -82,7 +82,7 @@ package struct GatewayWait {
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
                 return true
             }
-            // Its former port relay or instance may still have the port.
+            // The workload's former port relay or instance may still have the port.
             let isPassing = rows.contains {
                 $0.state == .ending || $0.workload == spec.workload.portRelay && $0.process != 0
             }
@@ -104,7 +104,7 @@ package struct GatewayWait {
         return failure
     }
 
-    /// Until the ports of workloads that have ended are free for others.
+    /// Waits until the ports of workloads that have ended are free for others.
     package func untilClosed(_ names: [WorkloadName]) throws(CommandError) {
         let deadline = monotonicMilliseconds() + 2 * GatewayWait.retryMilliseconds
         try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
@@ -117,7 +117,7 @@ package struct GatewayWait {
         }
     }
 
-    /// Its sidecar's list of ports; empty where none answers.
+    /// The gateway sidecar's list of ports; empty where none answers.
     private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
             let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
@@ -135,7 +135,7 @@ package struct GatewayWait {
         }
     }
 
-    /// That of its first port that isn't open; nil where all are.
+    /// The state of the spec's first port that isn't open; nil where all are.
     private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> Port? {
         spec.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
     }

@@ -1,7 +1,7 @@
-// A name has one owner: what the hosts of a domain run isn't begun beside them by a host that may not operate the domain.
+// A name has one owner: a host that may not operate the domain doesn't start a workload that the domain runs.
 //
-// Nothing of a command's files is begun or changed where one name is the domain's. Where the domain isn't heard, what this
-// host knew of it last counts; what must never run twice isn't begun then at all.
+// If any name in a command's files is the domain's, nothing is started or changed. While the domain is unreachable, this host's
+// last knowledge of it counts, and workloads that must never run twice aren't started at all.
 
 import Glibc
 import HostClient
@@ -17,7 +17,7 @@ package struct OwnedNames {
     private let hosts: DomainHosts
     private let list: PlacedList
     private let known: [DomainHosts.Host]
-    /// What this host keeps for itself alone.
+    /// The workloads that this host manages for itself alone.
     private let own: Set<WorkloadName>
 
     /// - Parameter isDryRun: nothing is started for it.
@@ -60,7 +60,7 @@ package struct OwnedNames {
             own: Set(try DomainHosts(own: runner).placed().works.map(\.workload)))
         let taken = names.list.works.filter { work in specs.contains { $0.workload == work.workload } }
         guard taken.isEmpty else { throw names.refusal(of: taken) }
-        // What runs here already isn't begun by this.
+        // This command doesn't start workloads that already run here.
         let alone = specs.filter { ExclusiveHome.isNeeded(by: $0) && !names.own.contains($0.workload) }
         if let first = alone.first, try !names.knowsDomain() {
             throw CommandError(
@@ -128,7 +128,7 @@ package struct OwnedNames {
             : "has \(work.workload), which waits for \(work.home)"
     }
 
-    /// Where it can be changed.
+    /// Names the hosts on which these workloads can be changed.
     private func operators(of works: [PlacedList.Work]) -> String {
         let able = known.filter { host in
             works.allSatisfy { host.hostStatus.details.mayOperate($0.workload) }
@@ -150,7 +150,7 @@ package struct OwnedNames {
             if try hosts.placed().isHeard, all.count > 1 { return ExclusiveHome.isMajority(of: all) }
             let others = ((try? NodeQuery.hosts(hosts.runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
-            // They are there, and take no part in deciding what runs.
+            // The other hosts are up, and take no part in deciding what runs.
             if monotonicMilliseconds() - begin > OwnedNames.timeoutMilliseconds { return true }
             return nil
         }

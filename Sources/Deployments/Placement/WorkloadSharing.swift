@@ -15,7 +15,7 @@ package struct WorkloadSharing {
     private let own: DomainHosts
     private let domain: DomainHosts
     private let host: String
-    /// The domain's orders, each behind those that it needs.
+    /// The domain's orders, each after those that it needs.
     private var orders: [(name: WorkloadName, subject: PlacementOrder.Subject)] = []
     /// Workloads that stay this host's, since the domain has others of their names.
     private(set) var doubles: [WorkloadName] = []

@@ -39,7 +39,7 @@ package enum SealChecks {
             ? [.ok("secrets", "orders are sealed for the hosts that may run them")] : findings
     }
 
-    /// Where hosts that may not run these workloads will read their orders.
+    /// A note if hosts that may not run these workloads will read their orders.
     static func note(of names: Set<WorkloadName>, _ domain: DomainHosts) throws -> String? {
         let all = try domain.all()
         let paths = domain.runner.paths
