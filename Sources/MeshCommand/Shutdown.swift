@@ -21,7 +21,7 @@ struct Shutdown: Command {
         for (instance, result) in zip(instances, results) {
             switch result {
             case .success(let answer) where answer.isOK: outcomes.add(instance, "is ending")
-            // It ended before it could answer: what was asked for.
+            // The instance ended before it could answer, which was the goal.
             case .failure(.gone): outcomes.add(instance, "has ended")
             case .success(let answer):
                 outcomes.fail(

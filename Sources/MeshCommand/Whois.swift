@@ -107,7 +107,7 @@ struct Whois: Command {
         }
     }
 
-    /// What records say of flows that are over: the last line of each end.
+    /// The records of ended flows: the last line from each end.
     private func endedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]

@@ -31,7 +31,7 @@ struct AppliedFiles {
     private let trustDomain: String?
     private let searchPath: String
 
-    /// Reads all of them; one that is wrong, and nothing is applied.
+    /// Reads all files. If any is invalid, nothing is applied.
     ///
     /// - Parameters:
     ///   - paths: without any, the compose project that the current directory is in.
@@ -135,7 +135,7 @@ struct AppliedFiles {
         _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
     ) throws {
         var bytes = try ConfigurationCompiler.content(path)
-        // Its keys are readable. Other encrypted files of a directory need no key.
+        // SOPS leaves YAML keys readable. Other encrypted files of a directory need no decryption.
         if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
         let directory = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
         if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
@@ -207,7 +207,7 @@ struct AppliedFiles {
     }
 
     private func refuseMissing(_ workload: AppliedWorkload) throws(CommandError) {
-        // What an image has, its launch will see.
+        // Programs inside an image are checked at launch.
         guard workload.configuration.image.name.isEmpty else { return }
         for program in workload.configuration.programs where !program.hasImage {
             let directory = program.directory ?? ""
@@ -232,7 +232,7 @@ struct AppliedFiles {
             fix: "install it, or correct its name", exitCode: 2)
     }
 
-    /// By which a program finds others, and speaks to its user.
+    /// The variables for a program's search path, locale and time zone.
     private static func inheritedEnvironment() -> [String] {
         ["PATH", "LANG", "LC_ALL", "TZ"].compactMap { (name: String) -> String? in
             getenv(name).map { "\(name)=\(String(cString: $0))" }
@@ -271,7 +271,7 @@ struct AppliedFiles {
         }
     }
 
-    /// A line for each of them.
+    /// A line for each ignored setting.
     var warnings: [String] {
         ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
     }

@@ -1,4 +1,4 @@
-// The first command: what files want runs from here on, and is kept running.
+// `mesh apply`: starts the workloads that files specify, and keeps them running.
 
 import ArgumentParser
 import Deployments

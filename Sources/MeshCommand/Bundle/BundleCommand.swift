@@ -47,7 +47,7 @@ struct BundleCommand: Command {
                 + "\(content.redacted) values taken out. Review it before you share it.\n")
     }
 
-    /// Never over a file that is there, nor through somebody's link.
+    /// Never overwrites a file, nor writes through a link.
     private static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes, isDurable: false) } catch {
             let reason: String = errorText(error.code)

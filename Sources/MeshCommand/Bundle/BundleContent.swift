@@ -1,4 +1,4 @@
-// What a bundle holds: each file is named here, and nothing else is read.
+// The contents of a support bundle: each file is named here, and nothing else is read.
 
 import ArgumentParser
 import Glibc

@@ -50,7 +50,7 @@ struct Check: Command {
             let fix = finding.fix.isEmpty ? "" : "; \(finding.fix)"
             table.add([finding.state.rawValue, finding.subject, finding.text + fix])
         }
-        // The titles are empty; what remains of their line is its end.
+        // The table has no titles, so its header is just a newline.
         return String(table.text.dropFirst())
     }
 }

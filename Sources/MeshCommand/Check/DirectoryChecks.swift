@@ -90,7 +90,7 @@ enum DirectoryChecks {
         }
     }
 
-    /// Whom the node's own config file has it meet.
+    /// The other hosts that the node's config file makes it contact.
     private static func otherHosts(_ paths: MeshPaths) -> Finding {
         let file = paths.nodeConfigurationFile
         guard FileStatus(file) != nil else {

@@ -9,7 +9,7 @@ enum HostChecks {
         [kernel(), seccomp(), clock(WallClock.now()), descriptors(), lockedMemory(), programs()]
     }
 
-    /// Without it every process but the user-space stack runs, less well closed in.
+    /// Without seccomp every process but the user-space stack still runs, with weaker confinement.
     private static func seccomp() -> Finding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(

@@ -1,4 +1,4 @@
-// What this host can limit for this user, as its mesh-launch says.
+// The resources that this host can limit for this user, as mesh-launch reports them.
 
 import HostSupport
 import Identity
@@ -23,7 +23,7 @@ struct HostLimits {
         }
     }
 
-    /// Nil where nobody can say.
+    /// Nil if mesh-launch is missing or fails.
     static func survey() -> HostLimits? {
         guard let launcher = ProgramSearch.own("mesh-launch"),
             let run = try? ToolRun.run([launcher, "--limits"]), run.status == 0
@@ -40,7 +40,7 @@ struct HostLimits {
         return .note("limits", "\(HostLimits.list(alike)) can't be limited: \(first.why)", fix: first.fix)
     }
 
-    /// What files want to limit, and won't have limited here.
+    /// Notes on requested limits that this host can't enforce.
     func notes(on wanted: [WorkloadConfiguration]) -> [String] {
         lacks.compactMap { lack in
             let names = wanted.filter { $0.limits.names.contains(lack.what) }.map(\.workload.description)

@@ -1,4 +1,4 @@
-// How the instances are that run: sidecar, certificate, peers.
+// Checks of running instances: sidecar, certificate, peers.
 
 import HostClient
 import HostSupport
@@ -16,7 +16,7 @@ enum InstanceChecks {
         }
     }
 
-    /// A leaf is renewed at half of its life: one that isn't at 66 % has a reason.
+    /// A leaf is renewed at half of its life, so one that isn't renewed at 66 % points to a problem.
     private static func certificate(_ instance: Instance) -> Finding {
         let subject = "\(instance.workload) (\(instance.label))"
         if case .failure(let failure) = instance.status {

@@ -1,4 +1,4 @@
-// What this host does to find the others of its domain on the internet, in words.
+// Describes how this host finds the other hosts of its domain on the internet.
 
 import HostSupport
 import SidecarProtocol

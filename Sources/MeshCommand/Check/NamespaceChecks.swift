@@ -1,4 +1,4 @@
-// What the kernel allows: namespaces, and the devices of both datapaths.
+// Checks what the kernel allows: namespaces, and the devices of both datapaths.
 
 import Glibc
 import HostSupport
@@ -56,7 +56,7 @@ enum NamespaceChecks {
         )
     }
 
-    /// They can be made, and their users can't be mapped.
+    /// The finding for namespaces that can be created, but whose users can't be mapped.
     static func withoutMaps(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> Finding {
         if restriction == 1 { return restricted }
         return .bad(

@@ -1,8 +1,7 @@
 import CLinuxShims
 import Glibc
 
-/// What the kernel said to each thing that the launcher will do: 0, an errno, or nil where an earlier
-/// failure left it untried.
+/// The kernel's result for each step of the launcher: 0, an errno, or nil where an earlier failure left it untried.
 struct NamespaceProbe: Equatable {
     /// User, mount, network and process-id namespaces, made together.
     var namespaces: Int32?
@@ -15,7 +14,7 @@ struct NamespaceProbe: Equatable {
     /// /proc of the new process-id namespace.
     var proc: Int32?
 
-    /// Tries it all in a child process, whose end takes it away again.
+    /// Tries all steps in a child process, whose exit undoes them.
     static func run() -> NamespaceProbe {
         var found = mesh_namespace_probe()
         guard mesh_probe_namespaces(&found) == 0 else { return NamespaceProbe(namespaces: errno) }

@@ -1,4 +1,4 @@
-// The signed policy: whether this host's sidecars decide by one and the same, and can go on doing so.
+// Checks that this host's sidecars all enforce the same signed policy, and can go on doing so.
 
 import HostClient
 import HostSupport
@@ -59,7 +59,7 @@ enum PolicyChecks {
         }
     }
 
-    /// Nil where nothing is wrong with what it decides by.
+    /// Nil where nothing is wrong with the sidecar's policy.
     private static func sidecar(_ instance: Instance, _ held: [SignedPolicy]) -> Finding? {
         let subject = "\(instance.workload) (\(instance.label)) policy"
         let report = instance.report["policy"]

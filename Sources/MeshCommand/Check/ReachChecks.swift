@@ -1,5 +1,4 @@
-// What the network around this host permits: whether others can connect to it, and how its workloads are called where
-// they can't.
+// Checks this host's reachability: whether others can connect to it, and how its workloads are called if they can't.
 
 import HostClient
 import HostSupport
@@ -14,7 +13,7 @@ enum ReachChecks {
         return [finding(status)] + (status.internet.map { [$0.finding] } ?? [])
     }
 
-    /// Of a node that runs, and meets others.
+    /// The node's status, if it runs and contacts other hosts.
     static func status(_ paths: MeshPaths) -> NodeStatus? {
         guard FileStatus(paths.nodeConfigurationFile) != nil, let client = try? NodeQuery(paths) else {
             return nil
@@ -24,7 +23,7 @@ enum ReachChecks {
         return status
     }
 
-    /// Each is there, as a third one says, and no way leads from one to the other.
+    /// A third host reports both hosts as up, but no path connects them.
     private static func partition(_ status: NodeStatus, _ subject: String) -> Finding {
         let names = status.unlinked.joined(separator: ", ")
         let ways = status.relays.map(\.description).joined(separator: " and ")

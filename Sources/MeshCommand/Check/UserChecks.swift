@@ -1,4 +1,4 @@
-// What `user: root` needs of an ordinary user: a range of ids, and the programs that map it.
+// Checks what `user: root` needs of an ordinary user: a range of ids, and the programs that map it.
 
 import Glibc
 import HostSupport

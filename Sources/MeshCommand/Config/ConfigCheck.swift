@@ -34,7 +34,7 @@ struct ConfigCheck: Command {
         }
     }
 
-    /// What the file is, in words that end with its being fine.
+    /// Returns a line that names the file's kind and says that it is valid, and any notes.
     private func check() throws(ConfigurationFailure) -> (String, notes: [ConfigurationProblem]) {
         let file = source.file
         let bytes = try ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum)

@@ -1,5 +1,4 @@
-// Where the names of `egress` lead, asked of this host's resolver: a name alone doesn't open a private
-// address, and whoever wrote it wants to know.
+// Resolves the names in `egress` on this host, to warn that a name alone doesn't permit a private address.
 
 import ConfigFiles
 import Glibc
@@ -26,8 +25,8 @@ enum EgressNotes {
         }
     }
 
-    /// What is to be added to `egress` for its names to be reached from here. A name that isn't answered
-    /// within seconds has nothing to tell.
+    /// The entries that `egress` lacks for its names to be reachable from here. A name that doesn't resolve within seconds is
+    /// skipped.
     static func missing(
         _ configuration: WorkloadConfiguration, only host: String? = nil
     ) -> [(host: String, error: ConfigurationError)] {
@@ -42,7 +41,7 @@ enum EgressNotes {
     }
 }
 
-/// One name on a thread of its own, since getaddrinfo(3) blocks for as long as it likes.
+/// Resolves a name on a thread of its own, since getaddrinfo(3) blocks for as long as it likes.
 ///
 /// The thread writes the addresses into a pipe, and nothing else is shared.
 private struct Lookup {

@@ -7,7 +7,7 @@ enum LaunchCompletion {
     private struct Option {
         let name: String
         let help: String
-        /// Nil: it stands alone.
+        /// Nil for an option without a value.
         var value: String?
         var isFile = false
         var words: [String] = []

@@ -41,7 +41,7 @@ struct DrillCut: Command {
 
     func answer() throws -> CommandOutput {
         var drill = DrillReport(workload: workload)
-        // One after the other: sidecars of one host would measure each other.
+        // Drill the instances in sequence: sidecars of one host would skew each other's measurements.
         for instance in try Instance.named(workload, in: options.directories.paths) {
             let answers = AdminClient.ask(
                 [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], timeout: DrillCut.timeout)

@@ -1,4 +1,4 @@
-// One of mesh's images, handed to docker as the archive that `docker save` would write. Its layers are read where they lie.
+// An image of mesh, handed to docker as the archive that `docker save` would write. Its layers are read where they lie.
 
 import Glibc
 import HostSupport
@@ -9,12 +9,12 @@ import Workloads
 
 struct DockerImage {
     let name: ImageName
-    /// The one that the project runs; nil for whichever has the name.
+    /// The digest that the project runs; nil for whichever has the name.
     let digest: String?
     /// The names by which docker compose looks for it.
     var tags: [String]
 
-    /// From another host, where this one has never run it. Nil where none has it.
+    /// Fetches the image from another host if this one has never run it. Nil if no host has it.
     func stored(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)
         guard let digest else { return store.image(name) }

@@ -198,7 +198,7 @@ private struct Ejection {
         guard let domain = project.domain, let own = ImageHost.ownName(paths) else { return }
         for volume in project.volumes {
             guard let former = volume.move else { continue }
-            // Its orders have changed since, and it may have come with another volume.
+            // The group's orders have changed since, and it may have moved here with another volume.
             let group = try domain.group(withVolume: volume.title)
             if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).carryOut() }
             tell("move", volume.title, "moved here from \(former.home)")

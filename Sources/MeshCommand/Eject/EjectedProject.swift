@@ -24,7 +24,7 @@ struct EjectedVolume {
 
     let title: String
     let directory: String
-    /// Docker's.
+    /// The volume's name in docker.
     let name: String
     /// Below `volumes:`, where docker compose would have made it.
     var key: String?

@@ -68,7 +68,7 @@ struct Exec: ParsableCommand {
         let workload = inner?.workload ?? self.workload
         order.program = inner?.program ?? program
         order.directory = workdir.map { Array($0.utf8) }
-        // Of whose terminal it is a part: what it can do, it can do inside.
+        // Pass TERM on, so that the program can use the capabilities of the caller's terminal.
         let kind = tty ? getenv("TERM").map { ["TERM=" + String(cString: $0)] } ?? [] : []
         order.environment = (kind + env).compactMap { variable in
             if variable.contains("=") { return Array(variable.utf8) }

@@ -1,4 +1,4 @@
-// Who may hear what a workload publishes on one channel.
+// Explains which workloads may receive a workload's messages on a channel.
 
 import HostClient
 import HostSupport
@@ -39,7 +39,7 @@ extension Explain {
             }
             return explanation
         }
-        // That somebody may hear it is what was asked.
+        // The question is whether any subscriber may receive the message.
         let exitCode = all.map(\.exitCode).min { Explain.rank($0) < Explain.rank($1) } ?? 1
         let json = all.count == 1 ? all[0].json : .object(["explanations": .list(all.map(\.json))])
         return CommandOutput(text: options.json ? "\(json)\n" : all.map(\.text).joined(), exitCode: exitCode)

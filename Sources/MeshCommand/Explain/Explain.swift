@@ -88,7 +88,7 @@ struct Explain: Command {
         return try WorkloadName(argument: names.first ?? text)
     }
 
-    /// What those instances decide by, and those that don't say.
+    /// The decision inputs of these instances, and the instances that don't report them.
     static func ends(
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) -> (known: [ExplainedEnd], silent: [String]) {

@@ -7,7 +7,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// One running instance of an end, and what it decides by.
+/// A running instance at one end, with the inputs of its decision.
 struct ExplainedEnd {
     var instance: String
     var end: DecisionPreview.End
@@ -31,7 +31,7 @@ struct Explanation {
     private(set) var unknown: [String] = []
     private var notes: [String] = []
 
-    /// Of a flow inside the mesh. An end without instances isn't running, or can't be asked from here.
+    /// Explains a flow inside the mesh. An end without instances isn't running, or can't be asked from here.
     init(
         from caller: WorkloadName, _ callers: [ExplainedEnd], to callee: WorkloadName,
         _ callees: [ExplainedEnd], port: ServicePort, at now: Now
@@ -58,7 +58,7 @@ struct Explanation {
         if callees.isEmpty { unknown.append(callee.description) }
     }
 
-    /// Of clients from outside; `add(entry:of:at:)` says what each port that leads to the callee decides.
+    /// Explains clients from outside; `add(entry:of:at:)` says what each port that leads to the callee decides.
     init(from clients: WorkloadName, to callee: WorkloadName, port: ServicePort) {
         caller = clients.description
         destination = .workload(callee, port)
@@ -71,7 +71,7 @@ struct Explanation {
                 decision: DecisionPreview.entry(own.end, by: index, at: now)))
     }
 
-    /// Of a flow out of the mesh, which its own end alone decides.
+    /// Explains a flow out of the mesh, which its own end alone decides.
     ///
     /// - Parameter scope: where this host finds the address.
     init(
@@ -90,7 +90,7 @@ struct Explanation {
         if callers.isEmpty { unknown.append(caller.description) }
     }
 
-    /// Of a message between the states of two workloads.
+    /// Explains a message between the states of two workloads.
     init(
         from publisher: WorkloadName, _ publishers: [ExplainedEnd], channel: String,
         to subscriber: WorkloadName,
@@ -116,10 +116,10 @@ struct Explanation {
 
     mutating func add(notes: [String]) { self.notes += notes }
 
-    /// Instances that run beside those that told, and say nothing.
+    /// Adds running instances that didn't answer.
     mutating func add(silent: [String]) { unknown += silent }
 
-    /// What the policy says by the names alone, where one of the ends isn't here to say more.
+    /// Adds the policy's verdict by names alone, for when one of the ends can't be asked.
     mutating func add(
         _ policy: CompiledPolicy, from caller: WorkloadName, to callee: WorkloadName,
         _ port: ServicePort = ServicePort(6379, .tcp), channel: String? = nil

@@ -22,7 +22,7 @@ struct OtherEnds {
 
     mutating func running(_ name: String) throws -> [ExplainedEnd] { ends(in: try reports(about: name)) }
 
-    /// Those that run; else one that stands for each workload of this name that has ended.
+    /// The running callers; else a placeholder for each ended workload of this name.
     mutating func callers(_ name: String) throws -> [ExplainedEnd] {
         let reports = try reports(about: name)
         let running = ends(in: reports)

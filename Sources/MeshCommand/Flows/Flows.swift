@@ -94,7 +94,7 @@ struct Flows: Command {
         guard !records.isEmpty else { return ended ? "No ended flow is on record.\n" : "No flow is open.\n" }
         let flows = records.map(Flow.init)
         var table = FlowTable(ended: ended)
-        // What both ends tell is one flow: the caller's word of it, or that of the first one.
+        // Show a flow that both ends report once: the caller's record, or else the first.
         let ends = Dictionary(grouping: flows.filter { !$0.id.isEmpty }, by: \.id)
         var shown: Set<String> = []
         for flow in flows {

@@ -112,7 +112,7 @@ struct Forward: ParsableCommand {
         var isTold = false
         while true {
             var polled = [signals, launch.channel, launch.errorOutput].map(Poll.Source.input)
-            // What comes meanwhile is told together.
+            // Refusals that arrive during the pause are reported together.
             if looks > 0 { usleep(pause) }
             Poll.wait(for: &polled, milliseconds: looks > 0 ? 0 : -1)
             if polled[0].isReady {

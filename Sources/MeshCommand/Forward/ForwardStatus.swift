@@ -1,4 +1,4 @@
-// How the sidecar of `mesh forward` sees its callees: whether they are there and take it, and what they refused since.
+// How the sidecar of `mesh forward` sees its callees: whether they are there and accept it, and what they refused since.
 
 import HostClient
 import HostSupport
@@ -28,12 +28,12 @@ struct ForwardStatus {
         self.paths = paths
     }
 
-    /// Refuses ports that can't be had now. No flow is opened for it.
+    /// Refuses ports that can't be reached now. No flow is opened for it.
     func check(_ ports: [ForwardedPort]) throws(CommandError) {
         if let reason = reason(ports) { throw reason }
     }
 
-    /// Why one of them can't be had now; nil where all can.
+    /// Why one of the ports can't be reached now; nil where all can.
     func reason(_ ports: [ForwardedPort]) -> CommandError? {
         let answers = AdminClient.ask(
             ports.map { (instance.socket, .post("/ping", Array($0.callee.description.utf8))) },
@@ -87,7 +87,7 @@ struct ForwardStatus {
                 port: port.calleePort))?.description
     }
 
-    /// What was refused since the last call, as `mesh why` tells it: each once, and again when it has come twice as often.
+    /// The refusals since the last call, worded as in `mesh why`. Each is shown once, and again whenever its count doubles.
     mutating func refusals() -> String {
         var list = RefusalList()
         for file in StoredRecords.all(in: paths) where file.instance == instance.id {

@@ -1,4 +1,4 @@
-// What the removal of a host ends, and what it keeps.
+// The removal of a host: which keys it ends, and which stay valid.
 //
 // Theory of operation
 //

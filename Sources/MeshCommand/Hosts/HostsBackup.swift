@@ -27,8 +27,8 @@ struct HostsBackup: Command {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    /// Of the state directory. Other users back their own directories up, and the workloads by which a host takes part in
-    /// its domain are made again, since they name directories of the machine.
+    /// Paths left out of the state directory. Other users back their own directories up, and the workloads by which a host takes
+    /// part in its domain are made again, since they name directories of the machine.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",

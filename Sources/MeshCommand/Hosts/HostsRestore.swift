@@ -123,12 +123,12 @@ struct HostsRestore: Command {
             try KeyFiles.move("\(paths.state)/\(name)", "\(aside)/\(name)")
         }
         for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
-        // One that the system has started again meanwhile has read the former files.
+        // A node that the system has started again meanwhile has read the former files.
         DomainChange.endNode(paths)
         return FileStatus(aside) == nil ? nil : aside
     }
 
-    /// It is later than the backup, and than the restoration that the backup has, whatever this machine's clock says.
+    /// The noted time is later than the backup and any restoration recorded in it, whatever this machine's clock says.
     private static func noteRestoration(after label: BackupLabel, _ paths: MeshPaths) throws(CommandError) {
         let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
         let former =

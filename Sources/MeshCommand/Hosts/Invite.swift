@@ -112,7 +112,7 @@ struct Invite: Command {
         return answer
     }
 
-    /// - Returns: the bundle that the issuer keeps for the guests, whose hash belongs into the code.
+    /// - Returns: the bundle that the issuer keeps for the guests, whose hash belongs in the join token.
     private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(CommandError) -> TrustBundle
     {
         var before = try TrustFiles(paths)?.bundle
@@ -127,7 +127,7 @@ struct Invite: Command {
         }
     }
 
-    /// What the guests may do besides running programs.
+    /// Describes what invited hosts may do besides running programs.
     private func rights(_ bundle: TrustBundle, _ patterns: [IdentityPattern]) -> String {
         guard patterns.contains(.everything) else { return "" }
         let room = Limits.managersByInvitation - max(bundle.roster.managers.count, 1)

@@ -112,7 +112,7 @@ struct Join: Command {
         return options.json ? outcome.json : outcome.text
     }
 
-    /// What can be said before anything is dialled.
+    /// The checks that can be made before dialling.
     private func refuse(
         _ code: JoinToken, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
     ) throws(CommandError) {
@@ -144,7 +144,7 @@ struct Join: Command {
         }
     }
 
-    /// Its node has them signed by the host with the root, which one of an earlier release doesn't do.
+    /// The node gets the keys signed by the host with the root, which a host of an earlier release doesn't do.
     private static func hasKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = monotonicMilliseconds() + seconds * 1000
         while monotonicMilliseconds() < deadline {
@@ -159,7 +159,7 @@ struct Join: Command {
     }
 }
 
-/// What has happened, in words.
+/// The outcome of a join, as text.
 private struct JoinReport {
     let grant: TrustGrant
     let inviter: String

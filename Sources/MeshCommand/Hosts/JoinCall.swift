@@ -1,5 +1,4 @@
-// The joining host's call to the one that has invited it: all of the code's addresses at once, and the first that
-// knows the code.
+// The joining host's call to its inviter. Dials all of the join token's addresses at once; the first that knows the token wins.
 
 import Glibc
 import HostClient
@@ -55,7 +54,7 @@ struct JoinCall {
             JoinCall.endpoints(of: address).map { Attempt(address, $0) }
         }
         let deadline = monotonicMilliseconds() + 20_000
-        // After it nobody is waited for who hasn't taken the connection.
+        // After this time, addresses that haven't accepted the connection aren't waited for.
         let timeout = monotonicMilliseconds() + 5_000
         while monotonicMilliseconds() < deadline {
             var waited = attempts.filter { if case .over = $0.state { false } else { true } }
@@ -103,7 +102,7 @@ struct JoinCall {
                 return nil
             }
             guard let piece = Socket.receive(from: attempt.socket, atMost: 16_384) else {
-                // Who doesn't know the code gets no word.
+                // A caller with the wrong join token gets no answer.
                 attempt.state = .over(.strange)
                 return nil
             }
@@ -122,7 +121,7 @@ struct JoinCall {
         }
     }
 
-    /// What is sent is far less than a socket holds.
+    /// The output is far smaller than a socket's buffer.
     private static func flush(_ attempt: Attempt) {
         _ = Socket.send(attempt.session?.takeOutput() ?? [], to: attempt.socket)
     }

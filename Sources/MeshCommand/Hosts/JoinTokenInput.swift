@@ -1,4 +1,4 @@
-// The code as it reaches this command: in one word or several, whole or with the rest on the next lines.
+// The join token as it reaches this command: in one word or several, whole or with the rest on the next lines.
 
 import Glibc
 import HostSupport
@@ -6,7 +6,7 @@ import SidecarProtocol
 import SystemIO
 
 enum JoinTokenInput {
-    /// - Parameter words: of the command line; without any the code is read from standard input.
+    /// - Parameter words: of the command line; without any the join token is read from standard input.
     static func read(_ words: [String]) throws(CommandError) -> JoinToken {
         var words = words[...]
         // Somebody may have pasted the whole command.
@@ -31,7 +31,7 @@ enum JoinTokenInput {
         }
     }
 
-    /// Nil at the end, and where nothing waits behind a code that the command line has begun.
+    /// Nil at the end, and where nothing waits after a join token that the command line has begun.
     private static func more(isBegun: Bool) -> String? {
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: isBegun ? 200 : -1) == .ready else {
             return nil

@@ -57,7 +57,7 @@ struct JoiningWork {
             }
             try OrderChange.restart.carryOut(names, own, &outcomes)
             let answer = outcomes.answer(json: false)
-            // Its orders could replace those of a domain that isn't heard yet.
+            // This host's orders could replace those of a domain that isn't heard yet.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
             let notes = domain.map(WorkloadSharing.ofOwnWork) ?? []
             return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()

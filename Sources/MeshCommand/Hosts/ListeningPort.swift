@@ -11,7 +11,7 @@ import Workloads
 struct ListeningPort {
     let port: UInt16
     private let file: String
-    /// What is to be written; nil where the file names a port already.
+    /// The `listen` value to write; nil if the file already names a port.
     private let listen: String?
 
     /// - Parameter desired: where the config file names none; nil for the first free one.
@@ -31,7 +31,7 @@ struct ListeningPort {
         listen = try ListeningPort.free(port)
     }
 
-    /// The usual one, or the next that no other program has: each user of a host may have a mesh.
+    /// The usual port, or the next that no other program has: each user of a host may have a mesh.
     private static var firstFree: UInt16 {
         let usual = JoinToken.Address.usualPort
         return (usual..<usual + 100).first { (try? free($0)) != nil } ?? usual

@@ -37,7 +37,7 @@ enum NodeFile {
         guard new != old else { return }
         let bytes = FileStatus(file) == nil ? [] : try FileContent.read(file, atMost: .max)
         let text = changed(String(decoding: bytes, as: UTF8.self), from: old, to: new)
-        // A file that isn't written as most are is its owner's to change.
+        // A file with an unusual layout is left for its owner to change.
         guard (try? read(Array(text.utf8), file)) == new else {
             throw CommandError(
                 "\(file) is written in a way that this command can't change",
@@ -47,7 +47,7 @@ enum NodeFile {
         try write(Array(text.utf8), to: file)
     }
 
-    /// It holds no secret, and a node for all users runs as a user of its own.
+    /// The file holds no secret, and a node for all users runs as a user of its own.
     static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
         try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
         try KeyFiles.replace(file, bytes)
@@ -82,7 +82,7 @@ enum NodeFile {
                 lines.append(fresh)
                 continue
             }
-            // What belongs to the key is further in, or an entry.
+            // The key's value consists of indented lines and list entries.
             let end =
                 lines[(start + 1)...].firstIndex { !$0.hasPrefix(" ") && !$0.hasPrefix("-") && !$0.isEmpty }
                 ?? lines.endIndex

@@ -1,5 +1,5 @@
-// What workloads kept at state.mesh comes along into another trust domain, by export and import: a state belongs to
-// one domain, and a replica of another is never served.
+// Carries the workloads' data at state.mesh into another trust domain, by export and import: a state belongs to one domain, and a
+// replica of another is never served.
 
 import ArgumentParser
 import Glibc
@@ -26,7 +26,7 @@ struct StateMigration {
         directory = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
     }
 
-    /// Writes each state into a file, under its old domain still. A state that can't be read is told of, and stays.
+    /// Writes each state into a file, under its old domain still. A state that can't be read is reported, and stays.
     mutating func export() throws(CommandError) {
         let data = paths.state + "/data"
         for namespace in entries(of: data) {

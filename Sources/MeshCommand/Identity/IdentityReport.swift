@@ -1,4 +1,4 @@
-// What sidecars say of their certificates (`GET /identity`), and the order to renew them.
+// Sidecars' reports on their certificates (`GET /identity`), and the order to renew them.
 
 import Glibc
 import HostClient
@@ -12,7 +12,7 @@ struct IdentityReport {
     let instance: Instance
     let report: Result<JSON, IdentityFailure>
 
-    /// Those of all of them, asked at once.
+    /// Asks all instances for their reports at once.
     static func ask(_ instances: [Instance]) -> [IdentityReport] {
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/identity")) })
         return zip(instances, answers).map { instance, answer in

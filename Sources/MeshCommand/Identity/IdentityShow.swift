@@ -95,7 +95,7 @@ struct IdentityShow: Command {
             executable["interpreter"].text.map {
                 "\($0), sha256 \(executable["interpreter_sha256"].text ?? "not known")"
             })
-        // Facts have no titles: what remains of their line is its end.
+        // The facts table has no titles, so its header is just a newline.
         return String(facts.text.dropFirst())
     }
 }

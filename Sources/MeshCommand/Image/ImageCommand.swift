@@ -26,7 +26,7 @@ extension StoredImage {
     }
 }
 
-/// What became of several images.
+/// The results of a command for several images.
 struct ImageOutcomes {
     private var lines: [String] = []
     private var failures: [String] = []

@@ -37,7 +37,7 @@ struct ImagePull: Command {
                 outcomes.add(image, "is here, \(Amount.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.full, error) }
         }
-        // What has come of one that broke off stays for the next time.
+        // The parts of an interrupted pull are kept for the next attempt.
         if !outcomes.hasFailed { try store.clean() }
         return outcomes.answer(json: options.json)
     }

@@ -98,7 +98,7 @@ struct Logs: ParsableCommand {
         return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
     }
 
-    /// What the log's times begin with at a time, or so long ago.
+    /// The prefix of log timestamps for a given time, or for a duration before now.
     static func time(_ text: String, now: Int) throws(ValidationError) -> [UInt8] {
         let seconds: Int
         if let duration = try? PolicyGrammar.duration(text) {

@@ -15,7 +15,7 @@ struct ManagedNames: ParsableArguments {
             """)
     var names: [String]
 
-    /// Each is one of these; none is told anything before all are known.
+    /// Resolves each name among `sources`, so that no order is sent before all names are known.
     ///
     /// - Parameter sources: the file of each workload.
     static func workloads(
@@ -48,7 +48,7 @@ struct ManagedNames: ParsableArguments {
         return all.filter { $0.description == name || $0.name == name }
     }
 
-    /// Those of `shop/*`, or of a file.
+    /// The workloads of `shop/*`, or of a file.
     private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
         let intruders = ReservedNamespace.intruders(among: sources)
         let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
@@ -58,7 +58,7 @@ struct ManagedNames: ParsableArguments {
         let file = String(cString: path)
         let applied = sources.filter { $0.value == file }.map(\.key)
         guard applied.isEmpty else { return applied.sorted() }
-        // It was applied on another host, from another directory.
+        // The file was applied on another host, from another directory.
         let named = (try? AppliedFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []
         return named.filter { sources[$0] != nil }.sorted()
     }

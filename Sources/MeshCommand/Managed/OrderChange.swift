@@ -1,4 +1,4 @@
-// A change of the orders about some workloads, wherever those run: their end, another start, or the way back.
+// A change of the orders about some workloads, wherever those run: stop, removal, restart or rollback.
 
 import Deployments
 import HostClient
@@ -34,7 +34,7 @@ enum OrderChange {
         ) { $1 }
         let ownNames = Set(ownWorks.map(\.workload))
         let names = orphans.union(works.map(\.workload))
-        // The last of them go on where the domain runs them.
+        // The workloads in `left` keep running in the domain.
         var (alone, placed, left): ([WorkloadName], [WorkloadName], [WorkloadName]) = ([], [], [])
         let single = try SingleInstances(subjects.names, of: self, among: sources)
         for text in single.others {
@@ -44,7 +44,7 @@ enum OrderChange {
                 try exact.map { [$0] }
                 ?? ManagedNames.workloads([text], among: sources)
                 .filter { !alone.contains($0) && !placed.contains($0) }
-            // One that this host keeps beside the domain's is ended first, and never started again.
+            // This host's own duplicate of a domain workload is ended first, and never started again.
             let here = found.filter { ownNames.contains($0) && (isEnd || !names.contains($0)) }
             let others = found.filter { !here.contains($0) }
             alone += here
@@ -71,7 +71,7 @@ enum OrderChange {
 
     private var isEnd: Bool { self == .stop || self == .remove }
 
-    /// All are told before any is waited for.
+    /// All orders are sent before any is waited for.
     ///
     /// - Parameter isGroup: a file or a pattern has named them, so that some may have nothing to go back to.
     func carryOut(
@@ -118,7 +118,7 @@ enum OrderChange {
     }
 
     private func send(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
-        // Its port relay goes with it, and comes back with it.
+        // The workload's port relay stops and starts with it.
         for part in [name.portRelay, name] {
             guard case .run(let spec, _, let turn)? = try hosts.order(of: part)?.subject else { continue }
             let next = self == .restart && part == name ? turn + 1 : turn
@@ -132,14 +132,14 @@ enum OrderChange {
         guard let last = try hosts.order(of: name), case .run(let current, _, let turn) = last.subject,
             var spec = try hosts.order(of: name, former: true)?.spec
         else { return false }
-        // Its port relay, where that was changed with it.
+        // Roll the port relay back too, if it was changed with the workload.
         if let portRelay = try hosts.order(of: name.portRelay),
             portRelay.issuedAt + OrderChange.togetherDuration > last.issuedAt
         {
             try hosts.send(
                 try hosts.order(of: name.portRelay, former: true)?.subject ?? .remove(name.portRelay))
         }
-        // One that must never run twice goes back where it is.
+        // A workload that must never run twice is rolled back on its current home.
         (spec.placement.home, spec.placement.data.epoch) = (
             current.placement.home, current.placement.data.epoch
         )

@@ -13,7 +13,7 @@ struct SingleInstances {
     private(set) var others: [String] = []
     private var slots: [Slot] = []
 
-    /// Only a restart can be for one instance. Nobody is to lose a whole workload by the name of one.
+    /// Only a restart can be for one instance. Naming an instance must not end its whole workload.
     init(_ names: [String], of change: OrderChange, among sources: [WorkloadName: String])
         throws(CommandError)
     {
@@ -43,7 +43,7 @@ struct SingleInstances {
         }
     }
 
-    /// One after the other.
+    /// Restarts the instances one at a time.
     func restart(by runner: RunnerClient, _ outcomes: inout ManagedOutcomes) throws(CommandError) {
         for slot in slots {
             let name = "instance \(slot.number + 1)"

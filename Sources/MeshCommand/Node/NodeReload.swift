@@ -28,7 +28,7 @@ struct NodeReload: Command {
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
                 throw CommandError(
                     "the node refuses: \(lines)", fix: "correct the errors; the old configuration stays")
-            // What it was about to say to us anyhow.
+            // Skip unrelated messages from the node.
             case .message: continue
             case .end, .silence, .malformed:
                 throw CommandError(

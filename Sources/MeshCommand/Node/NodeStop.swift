@@ -22,7 +22,7 @@ struct NodeStop: Command {
             case .end: return said("the node has ended")
             case .message(.refused(let reason)):
                 throw CommandError("the node refuses to end: \(reason)", fix: "ask as its user, or as root")
-            // What it was about to say to us anyhow.
+            // Skip unrelated messages from the node.
             case .message: continue
             case .silence, .malformed:
                 throw CommandError(

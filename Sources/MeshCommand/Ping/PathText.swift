@@ -6,7 +6,7 @@ import SidecarProtocol
 import Workloads
 
 struct PathText {
-    /// Names of hosts by where they are, so that a relay has one.
+    /// Host names by address, for naming relays.
     private let hosts: [String: String]
 
     /// - Parameter paths: whose node is asked; without one a relay is told by its address.

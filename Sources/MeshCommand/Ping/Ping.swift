@@ -47,7 +47,7 @@ struct Ping: Command {
                     + "\n")
         }
         for round in 0..<count {
-            // Whom the first try didn't reach, none that follows at once will.
+            // If the first round reached nothing, an immediate retry won't either.
             if round > 0, !reports.contains(where: \.isReached) { break }
             let answers = AdminClient.ask(
                 askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, timeout: Ping.timeout)
@@ -74,13 +74,13 @@ struct Ping: Command {
     /// A sidecar gives itself 4 s for a session, and 2 for an answer.
     private static let timeout = 8_000
 
-    /// False only of a callee: whom it doesn't call, it may not wait for.
+    /// False only for an unconnected callee: an instance can't wait for a workload that it doesn't call.
     private static func isConnected(_ instance: Instance, to name: String) -> Bool {
         instance.report["calls"].list.first { $0["target"].text == name }
             .map { $0["state"].text == "connected" } ?? true
     }
 
-    /// What is worst to hear stands first.
+    /// The worst outcome sorts first.
     private static func rank(_ exitCode: Int32) -> Int { [1: 0, 3: 1][exitCode] ?? 2 }
 
     /// The target's whole name; nil where it is none.

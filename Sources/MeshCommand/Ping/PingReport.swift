@@ -1,4 +1,4 @@
-// What one sidecar says of its way to another workload.
+// A sidecar's report on its path to another workload.
 
 import HostClient
 import HostSupport

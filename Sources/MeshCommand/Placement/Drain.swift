@@ -153,7 +153,7 @@ struct Drain: Command {
     private func giveUp() throws -> CommandOutput {
         let hosts = try DomainHosts.needed(options.directories.value)
         let hostStatus = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
-        // One that was given up before may still have some that wait for it.
+        // A host that was given up earlier may still have workloads that wait for it.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {
             _ = try HostDuty.hostStatus(of: host, hosts)
         }

@@ -1,4 +1,4 @@
-// What hosts are for: `mesh hosts cordon`, `mesh hosts uncordon` and `mesh hosts label`.
+// Commands that set a host's duty and labels: `mesh hosts cordon`, `mesh hosts uncordon` and `mesh hosts label`.
 
 import ArgumentParser
 import Glibc
@@ -72,11 +72,11 @@ struct Label: Command {
 }
 
 extension HostDuty {
-    /// Until the host itself says so, or doesn't answer.
+    /// Waits until the host confirms the change, or doesn't answer.
     static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> CommandOutput
     {
         let hosts = try DomainHosts.needed(options.directories.value)
-        // One that was given up while it was only cut off takes part again by this order.
+        // A host that was given up while it was only cut off takes part again by this order.
         let former = try hosts.placed().formerStatuses.first {
             $0.host == name
         }

@@ -10,7 +10,7 @@ import Workloads
 
 struct WideList {
     let hosts: [DomainHosts.Host]
-    /// What no host runs that answers.
+    /// The workloads that no responding host runs.
     let waiting: [PendingWorkload]
     let stopped: [WorkloadName]
     /// See `ReservedNamespace`.
@@ -45,13 +45,13 @@ struct WideList {
             + (waiting.isEmpty ? "" : "\n" + waiting.map(\.text).joined())
     }
 
-    /// Those that not even a silent host has in its list.
+    /// The waiting workloads that not even a silent host has in its list.
     private var unclaimed: [PendingWorkload] {
         let claimed = Set(claims.map { $0.0.workload })
         return waiting.filter { !claimed.contains($0.workload) }
     }
 
-    /// Of workloads whose number of instances goes by their work.
+    /// The instance counts of workloads that scale with their load.
     private var counts: [(WorkloadName, HostStatus.Count)] {
         hosts.filter(\.isAlive).flatMap(\.hostStatus.counts).sorted { $0.key < $1.key }.map {
             ($0.key, $0.value)

@@ -1,4 +1,4 @@
-// What compose is told on its command line, by the same words.
+// The command-line options of docker compose, under the same names.
 
 import ArgumentParser
 import Deployments

@@ -1,4 +1,4 @@
-// What becomes of a file, line by line, before anything runs.
+// Shows how each line of a file will be handled, before anything runs.
 
 import Applications
 import ArgumentParser
@@ -110,7 +110,7 @@ enum PlanReport {
         return parts.joined(separator: "\n")
     }
 
-    /// A table a file, and what they come to.
+    /// A table for each file, and a summary.
     private static func lines(_ findings: [ComposeFinding]) -> String {
         var files: [String] = []
         for file in findings.map(\.file) where !files.contains(file) { files.append(file) }
@@ -130,7 +130,7 @@ enum PlanReport {
         return text + counts.joined(separator: ", ") + "\n"
     }
 
-    /// What stands below a key goes without saying where it is as written.
+    /// Nested keys are omitted if they are applied as written.
     private static func isTold(_ finding: ComposeFinding) -> Bool {
         let depth = finding.key.split(separator: ".").count
         return finding.fate != .asWritten || depth <= (finding.key.hasPrefix("services.") ? 3 : 1)

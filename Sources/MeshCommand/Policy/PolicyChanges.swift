@@ -1,4 +1,4 @@
-// What a policy would change: rehearsed with the workloads that run here, and their live flows.
+// The changes that a policy would cause, simulated with the workloads that run here and their live flows.
 
 import HostClient
 import HostSupport
@@ -14,9 +14,9 @@ struct PolicyChanges {
         let from: WorkloadName
         let to: WorkloadName
         let port: ServicePort
-        /// By the next policy; by the current one it is the contrary.
+        /// The next policy's verdict; the current policy's is the opposite.
         let isAllowed: Bool
-        /// That decides from then on; nil: none.
+        /// The rule that will decide; nil if there is none.
         let rule: String?
     }
 
@@ -76,7 +76,7 @@ struct PolicyChanges {
 
     private static var nowhere: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
 
-    /// Whether the policy lets it be. A domain without one takes nothing away, and audit doesn't either.
+    /// Whether the policy allows the flow. A missing policy, or one in audit mode, denies nothing.
     private static func allows(
         _ policy: CompiledPolicy?, _ question: PolicyQuestion, _ now: PolicyTime
     ) -> (Bool, rule: String?) {
@@ -143,7 +143,7 @@ struct PolicyChanges {
     ) {
         var seen: Set<String> = []
         for (instance, flow) in Flow.live(of: instances) {
-            // What comes from outside has no id, and one end that tells of it.
+            // A flow from outside has no id, and only one end reports it.
             guard flow.id.isEmpty || seen.insert(flow.id).inserted,
                 let question = question(of: flow, at: instance)
             else { continue }

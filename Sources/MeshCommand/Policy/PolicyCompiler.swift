@@ -1,4 +1,4 @@
-// From a policy file to a `PolicyDocument`, or to everything that is wrong with it.
+// Compiles a policy file to a `PolicyDocument`, or reports all its errors.
 //
 // A policy belongs to a domain and to no namespace, so that every name in it has both of its parts.
 
@@ -15,7 +15,7 @@ struct CompiledPolicyFile {
     var unmatched = PolicyDocument.Unmatched.deny
     var discovery = PolicyDocument.Discovery.configs
     var rules: [PolicyRule] = []
-    /// Those of the file's rules that name channels.
+    /// The file's rules that name channels.
     var channelRules: [PolicyRule] = []
     var revocations: [PolicyRevocation] = []
     var locks: [PolicyLock] = []
@@ -27,7 +27,7 @@ struct CompiledPolicyFile {
     var channelRuleLines: [Int] = []
     var lockLines: [Int] = []
 
-    /// Takes over what a file that doesn't name it must not end: revocations, and locks that still hold.
+    /// Carries over revocations and unexpired locks, which a file must not end by omitting them.
     ///
     /// - Returns: a line for each that was taken over.
     mutating func carryOver(from document: PolicyDocument, at now: WallTime) -> [String] {
@@ -61,7 +61,7 @@ struct PolicyCompiler {
         "mesh-policy", "mode", "unmatched", "discover", "freshness", "rules", "revoke", "locks",
     ]
 
-    /// One's own trust domain, where it is known, and the key that `self` means in `freshness`.
+    /// This host's trust domain, where it is known, and the key that `self` means in `freshness`.
     private let trustDomain: String?
     private let ownKey: SigningPublicKey?
     private let now: WallTime
@@ -71,7 +71,7 @@ struct PolicyCompiler {
     /// - Parameters:
     ///   - bytes: the file's content.
     ///   - file: its name, for the error's text.
-    ///   - trustDomain: one's own; without it, a name of three parts is refused.
+    ///   - trustDomain: this host's; without it, a name of three parts is refused.
     ///   - ownKey: the policy key of this host, where it has one.
     ///   - now: where a lock's `ttl` begins.
     static func compile(
@@ -96,7 +96,7 @@ struct PolicyCompiler {
         self.now = now
     }
 
-    /// Keeps what fails, so that all that is wrong is said in one run.
+    /// Records a failure and continues, so that all errors are reported in one run.
     private mutating func note(
         _ body: (inout PolicyCompiler) throws(ConfigurationProblem) -> Void
     ) {
@@ -185,7 +185,7 @@ struct PolicyCompiler {
         }
     }
 
-    /// What each value may be, and all of them together can't.
+    /// Finds values that are each valid, but not in combination.
     private mutating func checkMeaning() {
         guard problems.isEmpty, let domain = TrustDomainID([UInt8](repeating: 0, count: 32)) else { return }
         for problem in policy.document(of: domain, epoch: 1, at: now).problems {

@@ -13,7 +13,7 @@ struct PolicyDraft {
     var document: PolicyDocument
     /// As it was before the command's own change.
     private var former: PolicyDocument?
-    /// What was left out of it, since its time is over.
+    /// The entries that were dropped because they have expired.
     private(set) var dropped: [String] = []
 
     /// Begins from all that is held, or from one that only takes away where there is none.
@@ -43,7 +43,7 @@ struct PolicyDraft {
         document.issuedAt = held.reduce(KeyFiles.now()) { max($0, $1.document.issuedAt) }
     }
 
-    /// What ended by itself changes nothing by being left out, and would be refused.
+    /// Dropping expired entries changes nothing, and keeping them would get the policy refused.
     private mutating func dropWhatIsOver() {
         let now = document.issuedAt
         document.locks.removeAll { $0.until <= now }
@@ -64,14 +64,14 @@ struct PolicyDraft {
         }
     }
 
-    /// What the operator should know of it besides.
+    /// Further notes for the operator.
     var notes: [String] {
         let over =
             dropped.isEmpty ? [] : ["left out, since they have expired: \(dropped.joined(separator: ", "))"]
         return over + joins
     }
 
-    /// Of policies that were signed apart the rules of one file hold.
+    /// When policies were signed concurrently, the rules of only one file hold.
     private var joins: [String] {
         let held = held.standing
         guard held.count > 1 else { return [] }

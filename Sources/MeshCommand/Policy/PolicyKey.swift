@@ -61,7 +61,7 @@ struct PolicyKey {
         bundle = files.bundle
     }
 
-    /// This host's, made where it is missing or was revoked.
+    /// This host's key pair, created if it is missing or was revoked.
     static func pair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
         try KeyFiles.makeDirectory(paths.policyKeyDirectory)
         if FileStatus(paths.policyKeyFile) != nil {

@@ -83,7 +83,7 @@ struct PolicyRollout {
 
     var isDone: Bool { places.allSatisfy(\.isDone) }
 
-    /// What a command says of it.
+    /// The command's output about the rollout.
     ///
     /// - Parameter what: what has been done, as the first words of the line.
     func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> CommandOutput {

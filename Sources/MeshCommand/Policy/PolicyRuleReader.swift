@@ -1,4 +1,4 @@
-// One entry of a policy file's rules.
+// Reads an entry of a policy file's rules.
 
 import ConfigFiles
 import HostSupport
@@ -123,7 +123,7 @@ struct PolicyRuleReader {
         return patterns
     }
 
-    /// What a certificate must say. Each is taken over only where it is given.
+    /// Reads the conditions on a certificate. Each is set only if the file gives it.
     private func fill(
         _ party: inout PolicyRule.Party, _ values: [String: YAMLValue]
     ) throws(ConfigurationProblem) {

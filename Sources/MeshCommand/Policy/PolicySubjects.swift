@@ -1,4 +1,4 @@
-// What the sidecars that run here know of certificates: whom a policy's labels, versions and digests mean.
+// The certificates known to this host's sidecars, which show whom a policy's labels, versions and digests match.
 
 import HostClient
 import HostSupport
@@ -47,7 +47,7 @@ struct PolicySubjects {
         byWorkload[workload] ?? [PolicySubject(workload)]
     }
 
-    /// One end of a flow as a record tells of it; nil for what isn't of the mesh.
+    /// The subject at one end of a flow record; nil for an end outside the mesh.
     func subject(of end: JSON) -> PolicySubject? {
         guard let text = end["identity"].text,
             let workload = (try? SPIFFEIdentity(parsing: text))?.workload

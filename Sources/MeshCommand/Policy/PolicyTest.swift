@@ -53,7 +53,7 @@ struct PolicyTest: Command {
         let policy = changes.compiled
         var denied: PolicyVerdict?
         var allowed: PolicyVerdict?
-        // Every instance may be the one: a flow may meet the one that is denied.
+        // Test every pair of instances: a flow may meet the one that is denied.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
                 let question = PolicyQuestion.flow(from: own, to: other, port)

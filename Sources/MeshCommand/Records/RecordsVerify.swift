@@ -108,19 +108,19 @@ struct LinesWritten {
         }
     }
 
-    /// Nil where nobody runs who would know.
+    /// Nil if no running sidecar knows the count.
     func count(of series: RecordSeries) -> Int? { counts[String(series.instance.prefix(16))] }
 
     func runs(_ series: RecordSeries) -> Bool { running.contains(String(series.instance.prefix(16))) }
 }
 
-/// What was found of one series.
+/// The result of verifying a series.
 struct SeriesVerdict {
     private let series: RecordSeries
     private let chain: RecordChain
     private let signatures: RecordSignatures
     private let missingAtEnd: Int
-    /// What its sidecar has removed of others' records.
+    /// The removals of other instances' records by this series' sidecar.
     private let removals: [String]
     /// The end should be signed, and isn't.
     private let lacksEnd: Bool

@@ -139,7 +139,7 @@ struct Run: ParsableCommand {
         return try AppliedFiles(files, trustDomain: domain, options: options, directories: paths)
     }
 
-    /// One file a service: the next run writes it again.
+    /// Each service has one file, which the next run overwrites.
     private static func write(_ text: String, to path: String) throws(CommandError) {
         let directory = FilePath.directory(of: path)
         mkdir(directory, 0o700)
@@ -153,7 +153,7 @@ struct Run: ParsableCommand {
 }
 
 extension AppliedWorkload {
-    /// What runs for a service of a compose file alone; nil where the service is no part of this workload.
+    /// The config that runs a single compose service; nil where the service is no part of this workload.
     fileprivate func configuration(ofService name: String) -> WorkloadConfiguration? {
         let isOwn = compose?.service == name || configuration.workload.description == name
         guard let members = compose?.members, !members.isEmpty else { return isOwn ? configuration : nil }

@@ -1,4 +1,4 @@
-// What every command that reports has in common.
+// The parts shared by all reporting commands.
 
 import ArgumentParser
 import Glibc

@@ -3,7 +3,7 @@
 import ArgumentParser
 
 enum CommandList {
-    /// They belong to a group, and also answer without its name, as they did in 0.1.0.
+    /// These commands belong to a group, and also answer without its name, as they did in 0.1.0.
     static let olderSpellings: [any ParsableCommand.Type] = [
         Cordon.self, Uncordon.self, Drain.self, Label.self, Lock.self, Unlock.self, Split.self,
     ]

@@ -1,4 +1,4 @@
-// The workloads that this host has ever heard of, to tell a slip of the pen from a name on another host.
+// The workloads that this host has ever heard of, to tell a typo from a name on another host.
 
 import HostClient
 import HostSupport
@@ -10,13 +10,13 @@ struct KnownNames {
     /// Each as `namespace/name`.
     private let names: Set<String>
 
-    /// Those that run here, whom they call and are called by, and whoever left records.
+    /// Collects the workloads that run here, their callees and callers, and all that left records.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
         var names = Set(StoredRecords.all(in: paths).map(\.workload))
         for instance in instances {
             names.insert(instance.workload)
             for call in instance.report["calls"].list {
-                // A name that a configuration has wrong is one that nothing has.
+                // Only connected targets count, since a config may misspell a name.
                 if call["state"].text == "connected", let target = call["target"].text {
                     names.insert(target)
                 }
@@ -44,7 +44,7 @@ struct KnownNames {
 
     /// `did you mean web?`, where a known name is near.
     func suggestion(for name: String) -> String? {
-        // The namespace that everybody has makes no two names alike.
+        // Drop the default namespace, so that it doesn't make names look similar.
         func short(_ name: String) -> String { name.hasPrefix("default/") ? String(name.dropFirst(8)) : name }
         let wanted = short(name)
         let near = Spelling.nearest(to: wanted, among: names.map(short).filter { $0 != wanted }.sorted())

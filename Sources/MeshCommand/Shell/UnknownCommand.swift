@@ -1,4 +1,4 @@
-// Commands that other tools have, and slips of the pen: what they are called here.
+// Suggests mesh's command for a typo, or for a command of another tool.
 
 import ArgumentParser
 import HostSupport
@@ -27,7 +27,7 @@ enum UnknownCommand {
 
     private static func text(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
 
-    /// A command of this group under another name, or a slip of the pen, or the same command in other groups.
+    /// A command of this group under another name, or a typo, or the same command in other groups.
     private static func meant(by word: String, after path: [String]) -> String {
         let commands: [[String]] = CommandList.all().map(\.words)
         let siblings = commands.filter { $0.dropLast() == path[...] }.compactMap(\.last)
@@ -55,7 +55,7 @@ enum UnknownCommand {
         "import": ["restore"], "check": ["test", "verify"], "validate": ["test", "check", "verify"],
     ]
 
-    /// What docker, kubectl and systemctl call it.
+    /// Advice for the command names of docker, kubectl and systemctl.
     private static let elsewhere: [String: String] = {
         let answers: [([String], String)] = [
             (

@@ -1,4 +1,4 @@
-// What became of shares: where flows have gone since, by the records of this host.
+// The effect of a traffic split: where flows have gone since, by the records of this host.
 //
 // A flow is on record at both of its ends, of which either may be elsewhere: the larger count of the two is shown.
 

@@ -9,7 +9,7 @@ import Workloads
 
 extension StateContents.Kind: ExpressibleByArgument {}
 
-/// What a replica of one state has, as the first of another.
+/// Writes a replica's contents as the initial contents of another state.
 struct InitialState {
     let kind: StateContents.Kind
     /// Of the new files.
@@ -40,7 +40,7 @@ struct InitialState {
 }
 
 extension StateLogRun {
-    /// Writes it all, and ends in order.
+    /// Writes all contents, and closes the log cleanly.
     mutating func take(_ contents: StateContents) throws(CommandError) {
         if !contents.chunks.isEmpty { try restore(contents.chunks) }
         for record in contents.records { try append(record.payload, type: record.type) }
@@ -49,7 +49,7 @@ extension StateLogRun {
 }
 
 extension StateGroup {
-    /// What a workload's files of this kind bear, in the trust domain of this host.
+    /// The group that a workload's state files of this kind carry in this host's trust domain.
     static func files(
         of workload: WorkloadName, _ kind: StateContents.Kind, _ paths: MeshPaths
     ) throws(CommandError) -> StateGroup {

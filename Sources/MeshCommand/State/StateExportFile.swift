@@ -3,7 +3,7 @@ import HostSupport
 import ReplicatedState
 import SystemIO
 
-/// The file of an export: new, for its owner's eyes, and on disk when it is said to be written.
+/// An export file: newly created, private to its owner, and synced before success is reported.
 enum StateExportFile {
     static func write(_ bytes: [UInt8], to path: String) throws(CommandError) {
         do { try FileBytes.create(path, with: bytes) } catch {
@@ -25,7 +25,7 @@ enum StateExportFile {
                 exitCode: 2)
         }
         defer { close(file) }
-        // Its beginning is judged first: it may be anything, of any size.
+        // Check the header first: the file may be anything, of any size.
         var bytes = try FileContent.read(file, named: path, atMost: StateHeader.bytes)
         guard let header = StateHeader(bytes), header.kind == .export else {
             throw CommandError(

@@ -27,7 +27,7 @@ struct StateInit: Command {
         let directory = paths.stateDataDirectory(workload)
         let isNew: Bool
         do {
-            // It makes the directory, and those above it.
+            // This creates the directory and its parents.
             _ = try StateDirectory(path: directory)
             isNew = try GroupFile.allow(in: directory)
         } catch {

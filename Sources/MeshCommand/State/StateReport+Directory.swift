@@ -3,7 +3,7 @@ import ReplicatedState
 import StateFiles
 
 extension StateReport {
-    /// What a replica's directory holds; nothing is changed in it.
+    /// Reads a replica's directory without changing it.
     init(reading directory: String) throws(CommandError) {
         do {
             let files = try StateDirectory(reading: directory)
@@ -18,7 +18,7 @@ extension StateReport {
 }
 
 extension CommandError {
-    /// A state's directory that can't be had.
+    /// The error for a state directory that can't be opened.
     init(_ error: StateDirectoryError) {
         self.init(
             "\(error)",

@@ -31,7 +31,7 @@ struct StateSubject {
         return slots.map { "\(directory)/\($0)" }
     }
 
-    /// The only one there is. A launch that was refused leaves a directory with nothing but a name.
+    /// The state's only replica directory. A launch that was refused leaves a directory with nothing but a name.
     func slot() throws(CommandError) -> String {
         var slots = try slots()
         let written = slots.filter { slot in entries(of: slot).contains { $0 != "lock" && $0 != "replica" } }

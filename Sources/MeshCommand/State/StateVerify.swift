@@ -38,7 +38,7 @@ struct StateVerify: Command {
     }
 }
 
-/// What was found in one replica's directory.
+/// The result of verifying a replica's directory.
 struct StateVerdict {
     private let directory: String
     private let report: StateReport

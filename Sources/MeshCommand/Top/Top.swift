@@ -64,7 +64,7 @@ struct Top: Command {
             let table =
                 Top.text((view.includesOwn ? [(nil, try own.report())] : []) + reports, own: view.own)
                 + silent.map { "\($0) doesn't answer\n" }.joined()
-            // Home, the table, and nothing below it: a cleared screen would flicker.
+            // Move the cursor home, draw, and erase below: clearing the screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
             if !isTerminal { view.tellWarning() }
             try StandardOutput.write(Array(frame.utf8))

@@ -1,12 +1,12 @@
-// What a change of the trust bundle, or of the issuer's root, would cut: asked of the instances that run here,
-// who also know whom they have sessions with.
+// Finds what a change of the trust bundle or the issuer's root would cut, by asking this host's instances about themselves and
+// their sessions' peers.
 
 import HostClient
 import HostSupport
 
 struct RotationDryRun {
     enum Change {
-        /// Only these roots, by key id, will be believed.
+        /// Only these roots, by key id, will be trusted.
         case roots([String])
         /// Leaves will rest on this root, which is in the bundle from that number on.
         case issuer(String, bundle: UInt64)

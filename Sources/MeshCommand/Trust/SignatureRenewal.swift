@@ -1,5 +1,5 @@
-// Orders and policies stand by the keys that have signed them. Before such a key ends, what it has signed is signed again, so
-// that hosts follow it after their next start, too. Nothing that runs notices.
+// Orders and policies are valid only while their signing keys are. Before such a key ends they are signed again, so that hosts
+// still follow them after a restart. Running workloads aren't affected.
 
 import Glibc
 import HostClient

@@ -57,7 +57,7 @@ struct TrustInstall: Command {
                 """)
     }
 
-    /// Another issuer's certificate of one's own domain: node and workloads go on.
+    /// Installs a new issuer certificate of this host's domain. The node and workloads keep running.
     private func renew(
         _ given: TrustGrant, _ secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
@@ -68,10 +68,10 @@ struct TrustInstall: Command {
                 "the grant is by a root that has left this host's bundle", fix: "ask and sign again")
         }
         let root = given.issuer.issuerKeyID.hex
-        // Who believes the roots that are here may have to learn of this one first.
+        // Peers that trust the current roots may have to learn of this root first.
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
         let instances = try Instance.all(in: paths)
-        // Of a root that is alone in the bundle older bundles may know, too.
+        // If the bundle has a single root, older bundles may contain it too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
             let answer = try rehearsal.refusal("install", .issuer(root, bundle: since), instances)
@@ -116,7 +116,7 @@ struct TrustInstall: Command {
         return answer
     }
 
-    /// What holds by a root that leaves, where this host's own keys are by one that stays.
+    /// Signs again whatever depends on a departing root, if this host's keys are certified by a root that stays.
     ///
     /// - Returns: a note about what can't be taken over here.
     private func signAgain(under bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> String {

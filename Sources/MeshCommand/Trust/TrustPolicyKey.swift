@@ -50,7 +50,7 @@ struct TrustPolicyKey: Command {
         return try put(certificate, files.bundle, paths)
     }
 
-    /// The same key goes on, by a root that is here.
+    /// Certifies the same key again, with the root on this host.
     static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
         let certificate = try KeyFiles.certify(

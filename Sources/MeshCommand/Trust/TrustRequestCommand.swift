@@ -47,7 +47,7 @@ struct TrustRequestCommand: Command {
                 """)
     }
 
-    /// Of this host's issuer, by which the host with the root knows it: it goes on renewing it. A removed host needs another.
+    /// This host's issuer key, by which the root's host recognizes it and keeps renewing it. A removed host needs a new key.
     private static func ownKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
         guard let files = try TrustFiles(paths), !files.hasRootKey, let issuer = files.issuer,
             FileStatus(paths.issuerKeyFile) != nil,

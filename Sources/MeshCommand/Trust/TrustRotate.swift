@@ -43,12 +43,12 @@ struct RotationOptions: ParsableArguments {
         return root
     }
 
-    /// Where the root lies apart, nobody who runs here has to do with it.
+    /// If the root is kept elsewhere, the workloads here aren't affected.
     func rehearse(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
         try rehearsal.refusal(stage, change, isLocal ? try Instance.all(in: paths) : [])
     }
 
-    /// What holds by a root that leaves is signed by keys that these roots certify.
+    /// Signs again whatever depends on a departing root, with keys that these roots certify.
     func signAgain(under roots: [Certificate]) throws {
         guard let files = try TrustFiles(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
@@ -77,7 +77,7 @@ struct RotationOptions: ParsableArguments {
     }
 }
 
-/// Of a change that could cut workloads which run here.
+/// Options for a change that could cut workloads which run here.
 struct DryRunOptions: ParsableArguments {
     @Flag(
         name: [.customLong("rehearse"), .customLong("dry-run")],

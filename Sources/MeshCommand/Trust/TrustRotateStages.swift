@@ -41,7 +41,7 @@ struct TrustRotateAdd: Command {
                 serial: try KeyFiles.serial())
             following = try bundle.following(roots: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw CommandError("no root can be made: \(error)", fix: "check the clock") }
-        // The key first: a bundle whose root's key is lost couldn't be gone on with.
+        // Write the key first: the rotation couldn't continue from a bundle whose root key is lost.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replace(following, root)
         return try options.done(

@@ -57,7 +57,7 @@ struct TrustShow: Command {
         } else {
             facts.add(["issuer", "none that this user can read"])
         }
-        // Facts have no titles: what remains of their line is its end.
+        // The facts table has no titles, so its header is just a newline.
         return String(facts.text.dropFirst())
     }
 

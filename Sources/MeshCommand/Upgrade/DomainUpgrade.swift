@@ -80,7 +80,7 @@ final class DomainUpgrade {
         socket = try HostSocket(calling: others, paths)
     }
 
-    /// Prints them. An obstacle on any host stops the upgrade before anything has changed.
+    /// Prints each host's plan. An obstacle on any host stops the upgrade before anything has changed.
     func makePlans() throws {
         for host in hosts {
             var plan = JSON.null

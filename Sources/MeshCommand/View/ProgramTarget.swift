@@ -26,7 +26,7 @@ extension ProgramTarget {
                 fix: "use one of: \(meant.map(\.description).joined(separator: ", "))")
         }
         guard let workload = meant.first else {
-            // It may have been started by hand, or be named by its id.
+            // The instance may have been started by hand, or be named by its id.
             view.choose(for: [])
             let reports = try view.gatherOthers(HostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {

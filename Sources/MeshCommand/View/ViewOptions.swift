@@ -16,6 +16,6 @@ struct ViewOptions: ParsableArguments {
 }
 
 extension DomainView {
-    /// For commands that go on.
+    /// For long-running commands.
     mutating func tellWarning() { StandardError.write(takeWarning()) }
 }

@@ -13,7 +13,7 @@ struct VolumeCommand: ParsableCommand {
         ])
 }
 
-/// What became of a volume.
+/// The result of a command for a volume.
 struct VolumeOutcome {
     private let volume: ManagedVolume
     private let outcome: String

@@ -52,7 +52,7 @@ struct VolumeRemove: Command {
         return answer
     }
 
-    /// Those that came from this host: a former home's volume has nothing to do with its successor's copies.
+    /// Removes the copies that came from this host: a former home's volume has nothing to do with its successor's copies.
     ///
     /// - Returns: a line for each one that stays.
     private func removeCopies(of volume: String) throws -> String {

@@ -37,7 +37,7 @@ struct VolumeRestore: Command {
     var backup = false
     @OptionGroup var options: ReportOptions
 
-    /// What it was called that was packed doesn't matter: its files are the volume's.
+    /// The name of the archive's top entry doesn't matter: its files become the volume's.
     private static let script = """
         set -e
         umask 022
@@ -132,7 +132,7 @@ struct VolumeRestore: Command {
         guard VolumeRestore.exchange(whole, volume.directory), Durable.syncName(volume.directory) else {
             throw WriteFailure.unwritable(volume.directory)
         }
-        // What was there before.
+        // Remove the volume's former content.
         _ = try? UserNamespaceRun.removeTrees([whole])
     }
 
@@ -140,7 +140,7 @@ struct VolumeRestore: Command {
     private static func exchange(_ new: String, _ location: String) -> Bool {
         guard FileStatus(location, followsLink: false) != nil else { return rename(new, location) == 0 }
         if mesh_exchange(new, location) == 0 { return true }
-        // A file system that can't.
+        // Fallback for a file system without atomic exchange.
         let old = new + ".old"
         guard errno == EINVAL, rename(location, old) == 0 else { return false }
         if rename(new, location) == 0 { return rename(old, new) == 0 }
