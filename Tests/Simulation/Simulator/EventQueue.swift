@@ -1,8 +1,8 @@
 import Primitives
 
-/// What is to happen, the earliest first; of one moment, in the order in which it was added.
+/// Pending events, earliest first; simultaneous events keep the order in which they were added.
 ///
-/// The heap holds the events' places, so that it moves small numbers and no events.
+/// The heap holds the events' indices, so that it moves small numbers and no events.
 package struct EventQueue<Event> {
     private struct Entry {
         let time: MonotonicTime
@@ -52,7 +52,7 @@ package struct EventQueue<Event> {
         return (first.time, event)
     }
 
-    /// Puts an entry where the first was, and those before it up.
+    /// Sifts an entry down from the heap's root.
     private mutating func sink(_ entry: Entry) {
         var parent = 0
         while 2 * parent + 1 < heap.count {

@@ -73,7 +73,7 @@ package struct Linearizability<State: Hashable, Action> {
 
 /// Calls and ends of operations in the order of time, in a list from which pairs are lifted and put back.
 private struct CallList {
-    /// By node; node 0 is the list's border.
+    /// By node; node 0 is the list's sentinel.
     private var next: [Int]
     private var previous: [Int]
     private var operation: [Int]

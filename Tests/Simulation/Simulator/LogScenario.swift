@@ -1,10 +1,10 @@
 import Primitives
 import ReplicatedState
 
-/// One life of a log, or several: what its owner does and what befalls it, in order.
+/// A sequence of writes and faults for a log, over one or more runs of its process.
 ///
 /// A seed makes a scenario, with some kinds of faults and without others (swarm testing, Groce et al. 2012).
-/// Whatever is left to chance in a step is in the step, so that a scenario with fewer steps goes the same
+/// Each step contains its own random choices, so that a scenario with fewer steps goes the same
 /// way as far as it can.
 package struct LogScenario: CustomStringConvertible {
     package enum Step: Hashable, Sendable {
@@ -71,14 +71,14 @@ package struct LogScenario: CustomStringConvertible {
     }
 
     package struct Outcome: Equatable {
-        /// What was wrong first; nil: nothing.
+        /// The first violation; nil if there was none.
         package var violation: String?
         package var hash: UInt64
         package var recovered: Int
         package var simulated: MonotonicTime.Duration
     }
 
-    /// The same scenario with the steps alone that its failure needs.
+    /// The scenario, reduced to the steps that its failure needs.
     package func shrunk() -> LogScenario {
         let minimal = Shrinker.minimal(steps) {
             LogScenario(policy: policy, steps: $0).run().violation != nil
@@ -141,7 +141,7 @@ package struct LogScenario: CustomStringConvertible {
             case .close:
                 log.close()
                 log.settle()
-                // A full disk keeps it from closing, and the process doesn't wait indefinitely.
+                // A full disk keeps the log from closing, and the process doesn't wait indefinitely.
                 log.restart()
             case .failSync:
                 log.disk.failingSyncs = 1
@@ -187,7 +187,7 @@ package struct LogScenario: CustomStringConvertible {
                 violation = "sound files are damaged: \(log.refusal!)"
                 return
             }
-            // The operator gives up what stands behind the damage.
+            // The operator gives up the records after the damage.
             let configuration = log.configuration
             log.configuration.repair = .keepPrefix
             log.disk.failingSyncs = 0

@@ -10,7 +10,7 @@ package struct SimulatedClock {
     private var start: MonotonicTime
     private var local: UInt64
 
-    /// True time zero is this moment of the wall.
+    /// The wall time at true time zero.
     package static let epoch: Int64 = 1_800_000_000_000
 
     package init(

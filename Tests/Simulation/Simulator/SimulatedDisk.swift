@@ -1,9 +1,9 @@
 import Primitives
 import ReplicatedState
 
-/// One directory on a disk that forgets what wasn't synced.
+/// A directory on a disk that forgets what wasn't synced.
 ///
-/// What reads see is the kernel's view; what a power failure leaves is the platter's: each sector of a write
+/// Reads see the kernel's view; a power failure leaves the platter's: each sector of a write
 /// that wasn't synced is there, isn't, or is torn; names follow in the order in which they were changed, up
 /// to some point after the directory's last sync. A process that is killed loses neither.
 package struct SimulatedDisk {
@@ -31,7 +31,7 @@ package struct SimulatedDisk {
 
     /// Bytes of all files together.
     package var capacity = Int.max
-    /// The next syncs fail, so many; what they were for is lost, though reads still show it.
+    /// The number of coming syncs that fail; their data is lost, though reads still show it.
     package var failingSyncs = 0
     /// Reads that touch one of these fail.
     package var unreadable: [String: Range<Int>] = [:]
@@ -61,7 +61,7 @@ package struct SimulatedDisk {
         namings = []
     }
 
-    /// Rots, for reads and on the platter.
+    /// Flips bits of a byte, for reads and on the platter.
     package mutating func flip(_ file: String, byte: Int, mask: UInt8) {
         guard let index = names[file], byte < nodes[index].seen.count else { return }
         nodes[index].seen[byte] ^= mask
@@ -181,7 +181,7 @@ package struct SimulatedDisk {
 
     // MARK: Power
 
-    /// What is left when the power fails now.
+    /// Reduces the disk to the data that survives a power failure now.
     package mutating func losePower(random: inout SeededRandom) {
         names = durableNames
         let kept = namings.isEmpty ? 0 : Int(random.next() % UInt64(namings.count + 1))
@@ -207,7 +207,7 @@ package struct SimulatedDisk {
             if random.chance(perMille: 500) { SimulatedDisk.apply(change, to: &nodes[index].platter) }
             return
         }
-        // One draw decides how much of this write survives at all, so that whole losses are common.
+        // A single draw decides how much of this write survives at all, so that whole losses are common.
         let survival = [0, 500, 900, 1000][Int(random.next() % 4)]
         var start = 0
         while start < bytes.count {

@@ -4,14 +4,14 @@ import ReplicatedState
 /// The jobs of a simulated disk's thread, one operation at a time, so that a crash falls between any two.
 package struct SimulatedDiskQueue {
     private var jobs: [DiskJob] = []
-    /// Of the first job, as far as it is done.
+    /// The answers of the first job so far.
     private var answers: [DiskAnswer] = []
     /// Operations that the disk has performed.
     package private(set) var operations = 0
 
     package init() {}
 
-    /// What `next` takes.
+    /// The duration of `next`.
     package var duration: MonotonicTime.Duration {
         switch next {
         case .sync, .syncDirectory: MonotonicTime.Duration(nanoseconds: 1_000_000)
@@ -21,21 +21,21 @@ package struct SimulatedDiskQueue {
 
     package var isIdle: Bool { jobs.isEmpty }
 
-    /// What `step` performs next.
+    /// The operation that `step` performs next.
     package var next: DiskOperation? {
         jobs.first.flatMap { answers.count < $0.operations.count ? $0.operations[answers.count] : nil }
     }
 
     package mutating func add(_ job: DiskJob) { jobs.append(job) }
 
-    /// As the process ends: what was asked of the disk and isn't done won't be.
+    /// Drops the unfinished jobs, as the end of the process does.
     package mutating func forget() {
         jobs = []
         answers = []
     }
 
-    /// Performs one operation of the first job; nil once there is none. Behind a job's last operation, and
-    /// where one fails, comes its outcome.
+    /// Performs one operation of the first job; nil once there is none. The job's outcome follows its last operation, or one that
+    /// fails.
     package mutating func step(_ disk: inout SimulatedDisk) -> Step? {
         guard let job = jobs.first else { return nil }
         operations += 1

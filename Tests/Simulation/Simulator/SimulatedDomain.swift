@@ -9,7 +9,7 @@ package struct SimulatedDomain {
     private var nextRootKey: SigningKeyPair?
     private var issuer: Certificate
     private let issuerKey: SigningKeyPair
-    /// Of further hosts.
+    /// The issuers of further hosts.
     private var others: [String: (key: SigningKeyPair, certificate: Certificate)] = [:]
     private let discoveryKey: DiscoveryKey
     private var lastSerial: UInt64 = 100

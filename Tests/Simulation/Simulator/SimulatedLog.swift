@@ -29,7 +29,7 @@ package struct SimulatedLog {
     package private(set) var now = MonotonicTime(nanoseconds: 1_000_000_000)
     /// The state after each record, from none at index 0.
     package private(set) var history: [UInt64] = [0]
-    /// What was said to be durable.
+    /// The last record that the log has reported as durable.
     package private(set) var promised: UInt64 = 0
     package private(set) var opening: StateLogOpening?
     package private(set) var violation: Violation?
@@ -115,7 +115,7 @@ package struct SimulatedLog {
 
     // MARK: The disk's thread
 
-    /// Performs one operation of the first job, and hands over its outcome behind its last. False: none.
+    /// Performs one operation of the first job, and hands over its outcome after the last. False if there is no job.
     @discardableResult
     package mutating func step() -> Bool {
         guard let step = queue.step(&disk) else { return false }
@@ -221,7 +221,7 @@ package struct SimulatedLog {
         }
     }
 
-    /// What was recovered is exactly a prefix of what was appended, with everything promised.
+    /// Checks that the recovered records are exactly a prefix of the appended ones, and include all promised ones.
     private mutating func finishOpening(_ opening: StateLogOpening) {
         self.opening = opening
         if sequence == 0 { readSnapshot() }

@@ -1,8 +1,8 @@
 import Primitives
 
-/// How messages get from one to another: late, twice, in another order, or not at all.
+/// A network that delivers messages late, twice, out of order, or not at all.
 package struct SimulatedNetwork {
-    /// From one to another; a partition of one direction leaves the other.
+    /// A direction between two machines; blocking it leaves the opposite direction open.
     package struct Route: Hashable {
         package var from: Int
         package var to: Int
@@ -14,10 +14,10 @@ package struct SimulatedNetwork {
 
     package var delayMinimum = MonotonicTime.Duration(nanoseconds: 50_000)
     package var delaySpread = MonotonicTime.Duration(nanoseconds: 2_000_000)
-    /// Of a thousand messages.
+    /// Per thousand messages.
     package var lossPerMille: UInt64 = 0
     package var duplicatesPerMille: UInt64 = 0
-    /// So many take up to a hundred times as long, so that later ones overtake them.
+    /// Messages per thousand that take up to a hundred times as long, so that later ones overtake them.
     package var latePerMille: UInt64 = 0
     package private(set) var blocked: Set<Route> = []
     package private(set) var slow: Set<Route> = []

@@ -10,15 +10,15 @@ package final class SimulatedReplica {
     package private(set) var failure: String?
     package private(set) var logged: [String] = []
     package private(set) var isClosed = false
-    /// What is on its way to others.
+    /// Messages on their way to other replicas.
     package var outbox: [(to: InstanceID, message: [UInt8])] = []
     package var now: Now
-    /// The process ends before its next effect, or operation of the disk, but so many; nil: it goes on.
+    /// The number of effects and disk operations left before the process crashes; nil: no crash.
     package var effectsLeft: Int?
     package private(set) var isDead = false
-    /// Of the core, on purpose.
+    /// A deliberate bug in the core.
     package var mutant = ReplicatedStore.Mutant.none
-    /// Little, so that replicas that were away have to take over a state.
+    /// Small, so that replicas that were away have to take over a state.
     package var absentLogBytesMaximum = 2_000
 
     private var replica: StateReplica
@@ -47,7 +47,7 @@ package final class SimulatedReplica {
     }
 
     package var operations: Int { queue.operations }
-    /// What the disk does next; nil: nothing, or a job without operations.
+    /// The disk's next operation; nil if it is idle, or its job has no operations.
     package var nextOperation: DiskOperation? { queue.next }
     package var isDiskIdle: Bool { queue.isIdle && jobs.isEmpty }
     /// The store and the keyspace may differ.
@@ -74,7 +74,7 @@ package final class SimulatedReplica {
         restart()
     }
 
-    /// What it has sent is on its way; nothing else of it goes on.
+    /// Ends the process. Messages already sent stay in flight; all its other work stops.
     package func kill() {
         isDead = true
         queue.forget()
@@ -122,7 +122,7 @@ package final class SimulatedReplica {
 
     package func wantsInput(_ client: ClientID) -> Bool { replica.wantsInput(from: client) }
 
-    /// What has come back since the last call.
+    /// The replies since the last call.
     package func takeReplies(_ client: ClientID) -> String {
         String(decoding: takeReplyBytes(client), as: UTF8.self)
     }
@@ -153,10 +153,10 @@ package final class SimulatedReplica {
     package var name: ReplicaID { replica.store.replica }
     package var version: VersionVector { replica.store.version }
     package var statistics: ReplicatedStore.Statistics { replica.store.statistics }
-    /// Of the changes that are kept for others.
+    /// The weight of the changes that are kept for other replicas.
     package var logWeight: Int { replica.store.log.weight }
     package var stateHash: UInt64 { replica.store.stateHash() }
-    /// What the store has for the clients, and what they have.
+    /// The store's visible contents, and the digest of the keyspace that clients see.
     package var shown: [Mutation] { replica.store.shown() }
     package var keyspaceDigest: [UInt8] { replica.server.keyspace.digest() }
 
@@ -164,7 +164,7 @@ package final class SimulatedReplica {
 
     package var nextDeadline: MonotonicTime? { replica.nextDeadline() }
 
-    /// What time has made due.
+    /// Runs the work whose deadline has come.
     package func wake() { turn { _, _, _ in } }
 
     package func pass(_ duration: MonotonicTime.Duration) {
@@ -192,7 +192,7 @@ package final class SimulatedReplica {
         while step() || wakeIfDue() {}
     }
 
-    /// Work in parts asks for the next turn at once.
+    /// Incremental work asks for the next turn at once.
     private func wakeIfDue() -> Bool {
         guard settings.server.largeElements != .max, !isDead, let due = nextDeadline, due <= now.monotonic
         else { return false }
@@ -200,7 +200,7 @@ package final class SimulatedReplica {
         return true
     }
 
-    /// What the sidecar's loop does with each thing that happens.
+    /// Handles one input, as the sidecar's loop does.
     private func turn(_ input: (inout StateReplica, Now, inout [StateReplica.Effect]) -> Void) {
         guard !isDead else { return }
         var effects: [StateReplica.Effect] = []

@@ -4,7 +4,7 @@ import SidecarLogic
 import SidecarProtocol
 import Workloads
 
-/// One sidecar of the world: the core, and what its shell would hold. A class, since every look at a part of so large a value
+/// A simulated sidecar: the core, and what its shell would hold. A class, since every access to a part of so large a value
 /// would otherwise copy all of it, which was most of the simulator's time.
 package final class SimulatedSidecar {
     package let index: Int
@@ -13,23 +13,23 @@ package final class SimulatedSidecar {
     package let lifetime: MonotonicTime.Duration
     package let host: String
     package var credential: Credential?
-    /// Older ones, until their leaf ends.
+    /// Earlier credentials, until their leaf expires.
     package var replaced: [Credential] = []
     /// Lines of its log, warnings and errors.
     package var warnings: [String] = []
-    /// Of its log, on every level.
+    /// The number of log lines, at all levels.
     package var lineCount = 0
     package var isDead = false
     package var listeners: Set<Endpoint> = []
-    /// What goes on with connections that found none.
+    /// The continuations of dials that found no listener.
     var heldDials: [HeldDialID: (World) -> Void] = [:]
     package var answers: [QueryID: NameAnswer] = [:]
     package var records: [FlowRecord] = []
     package var flows: [FlowHandle: SimulatedFlow] = [:]
     package var bytesReceived = 0
-    /// Its state is there, and can be told of others.
+    /// Whether the sidecar's state has started, and can be told of other replicas.
     package internal(set) var hasState = false
-    /// How long after it was wanted that is so.
+    /// The time that the state takes to start.
     var stateDelay = MonotonicTime.Duration.seconds(0)
     /// Replicas of its state that it can speak to, and what they said.
     package var replicas: Set<InstanceID> = []
@@ -40,7 +40,7 @@ package final class SimulatedSidecar {
     package var startingPorts: Set<ServicePort> = []
 
     var links: [LinkID: LinkEnd] = [:]
-    /// What arrived on a link before this end knew it as established.
+    /// Events that arrived on a link before this end knew it as established.
     var early: [LinkID: [(World) -> Void]] = [:]
     var lastArrival: [LinkID: MonotonicTime] = [:]
     var lastQuery: UInt64 = 0
@@ -81,7 +81,7 @@ struct LinkEnd {
     var isEstablished = false
     /// The host through which it goes, where the two don't reach each other.
     var relay: Endpoint?
-    /// What is sent on it arrives nowhere.
+    /// Whether everything sent on the link is lost.
     var isDead = false
 }
 
@@ -91,7 +91,7 @@ package struct SimulatedFlow {
     package var permit: FlowPermit?
     package var port: ServicePort
     package var isCaller: Bool
-    /// Asked for, and not taken yet: it has no bytes.
+    /// The flow is requested but not yet accepted, and carries no bytes.
     package var isOffered = false
     package var bytesReceived = 0
 }

@@ -16,7 +16,7 @@ extension World {
         return flow
     }
 
-    /// The same where there may be no listener: what finds none is held until the core lets it go.
+    /// Like `connect`, but a dial that finds no listener is held until the core lets it go.
     ///
     /// - Parameter done: has the flow, or nil where the program hears "refused".
     package func dial(_ index: Int, to destination: Endpoint, done: @escaping (FlowHandle?) -> Void) {
@@ -28,7 +28,7 @@ extension World {
         hand(.dialHeld(id, RefusedDial(source: own, destination: destination, .tcp)), to: index)
     }
 
-    /// The paths of all sessions between the two are dead, as after a change of address, or live again. New ones can be had.
+    /// Kills or revives the paths of all sessions between two sidecars, as a change of address does. New sessions still work.
     package func setPaths(between first: Int, and second: Int, areDead: Bool) {
         for (from, link) in links(between: first, and: second) {
             sidecars[from].links[link]?.isDead = areDead
@@ -149,7 +149,7 @@ extension World {
 }
 
 extension ControlFrame {
-    /// As the first release reads and writes it.
+    /// The frame as the first release reads and writes it.
     var asBefore: ControlFrame {
         switch self {
         case .ask(let interest, _): return .calls(interest)

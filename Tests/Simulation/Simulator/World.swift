@@ -25,7 +25,7 @@ package final class World {
     package var random: SeededRandom
     package private(set) var sidecars: [SimulatedSidecar] = []
     package private(set) var trace = Trace()
-    /// What the checker found wrong; empty in a correct run.
+    /// The checker's findings; empty in a correct run.
     package internal(set) var violations: [String] = []
     package var domain: SimulatedDomain
     /// Sidecars that neither answer nor end, as a stopped process or a frozen host.
@@ -73,7 +73,7 @@ package final class World {
     /// - Parameters:
     ///   - isStarting: its program hasn't opened its ports; `open(port:of:)` does.
     ///   - zone: of its host.
-    ///   - isScattered: its certificate, its node, its places and its state come by and by, in an order that the seed chooses.
+    ///   - isScattered: its certificate, its node, its endpoints and its state come gradually, in an order that the seed chooses.
     package func launch(
         _ configuration: WorkloadConfiguration, lifetime: MonotonicTime.Duration = Limits.leafLifetime,
         isStarting: Bool = false, host: String = SimulatedDomain.firstHost, zone: String? = nil,
@@ -275,7 +275,7 @@ extension World {
         }
     }
 
-    /// What is said once has to be said to somebody.
+    /// Records a violation if a one-time notification comes before the state that must receive it.
     private func expectState(of index: Int, for updates: String) {
         guard !sidecars[index].hasState else { return }
         violations.append("sidecar \(index) has no state yet that could hear this: \(updates)")
@@ -345,7 +345,7 @@ extension World {
     /// `index` as its peer sees it.
     func peer(_ index: Int, from end: LinkEnd, _ link: LinkID, isInitiator: Bool? = nil) -> SessionPeer {
         let credential = sidecars[index].credential!
-        // Of no bundle that the other end knows, so that it verifies the chain itself.
+        // The peer names no bundle that the other end knows, so that it verifies the chain itself.
         return SessionPeer(
             CertificateChain(leaf: credential.certificate, issuer: credential.chain[0]),
             validUntil: credential.validUntil, bundle: 0, handshakeHash: end.hash,
@@ -365,7 +365,7 @@ extension World {
         return partitioned.contains([index, end.sidecar])
     }
 
-    /// Who is cut off hears of it afterwards.
+    /// A peer that is cut off learns of the close after the partition.
     private func peerClosed(_ end: LinkEnd, from index: Int) {
         guard !isCut(index, from: end) else {
             return after(.seconds(1)) { $0.peerClosed(end, from: index) }
@@ -385,7 +385,7 @@ extension World {
     }
 
     package func close(port: ServicePort, of index: Int) { sidecars[index].closedPorts.insert(port) }
-    /// Deliveries wait for it from now on.
+    /// Marks a port as not yet open, so that deliveries wait for it.
     package func starting(port: ServicePort, of index: Int) { sidecars[index].startingPorts.insert(port) }
     package func open(port: ServicePort, of index: Int) {
         sidecars[index].closedPorts.remove(port)
@@ -398,7 +398,7 @@ extension World {
         reset(index)
     }
 
-    /// Its host was reset. So nobody buries what it had announced.
+    /// Resets the sidecar's host, so that its announcements get no tombstones.
     package func reset(_ index: Int) {
         sidecars[index].isDead = true
         for (_, end) in sidecars[index].links {

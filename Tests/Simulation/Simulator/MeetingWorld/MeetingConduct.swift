@@ -1,4 +1,4 @@
-// What hostile hosts of a MeetingWorld do with what they should pass on.
+// How hostile hosts of a MeetingWorld treat the messages that they should forward.
 
 import Identity
 import NodeLogic
@@ -7,16 +7,16 @@ import SidecarProtocol
 
 package enum MeetingConduct: CaseIterable, Sendable {
     case honest
-    /// Passes on nothing but the word that it is here.
+    /// Forwards nothing, and only announces its own presence.
     case drops
     case delays
-    /// Says old things again, as that an ended workload runs.
+    /// Replays old messages, such as the announcement of an ended workload.
     case replays
     /// Changes what it passes on, and adds what hosts of another domain have signed.
     case forges
 }
 
-/// What a hostile host remembers for later.
+/// A hostile host's behaviour, and the messages that it saves for later.
 struct MeetingMalice {
     var conduct = MeetingConduct.honest
     private var said: [NodeMessage] = []
@@ -26,7 +26,7 @@ struct MeetingMalice {
 
     init() {}
 
-    /// What goes out in place of a message, and how much later.
+    /// The messages that are sent instead of `message`, each with its delay.
     mutating func words(
         for message: NodeMessage, isOwn: Bool
     ) -> [(message: NodeMessage, later: MonotonicTime.Duration)] {
@@ -54,7 +54,7 @@ struct MeetingMalice {
         }
     }
 
-    /// With another byte at some place.
+    /// The message with one byte changed.
     private static func forged(_ message: NodeMessage, _ index: Int) -> NodeMessage {
         func change(_ bytes: [UInt8]) -> [UInt8] {
             var bytes = bytes
@@ -81,7 +81,7 @@ extension MeetingNode {
 }
 
 extension MeetingWorld {
-    /// From now on this host does so.
+    /// Sets the host's behaviour from now on.
     package mutating func turn(_ index: Int, _ conduct: MeetingConduct, lyingAbout name: WorkloadName) {
         nodes[index].malice.conduct = conduct
         guard conduct == .forges else { return }

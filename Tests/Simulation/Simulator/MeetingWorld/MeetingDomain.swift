@@ -45,7 +45,7 @@ struct MeetingDomain {
             notBefore: now - .seconds(60), notAfter: now + .seconds(1 << 29), serial: serial)
     }
 
-    /// Of a host itself, or of a workload there.
+    /// A credential for a host, or for a workload on it.
     mutating func credential(
         _ subject: SPIFFEIdentity.Subject, on host: String, _ random: inout SeededRandom
     ) -> Credential {

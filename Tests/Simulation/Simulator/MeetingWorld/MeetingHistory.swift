@@ -1,12 +1,12 @@
-// One history of hosts that meet, by a seed: addresses change, ways are cut, nodes crash and begin again, while workloads
-// come, go and look for each other; then all of that ends.
+// A seeded history of hosts that meet: addresses change, the network is partitioned, and nodes crash and restart, while workloads
+// come, go and look for each other; then all faults end.
 
 import Identity
 import Primitives
 
 package struct MeetingHistory {
     package var world: MeetingWorld
-    /// What happened, for who reads a failure.
+    /// A log of the steps, for failure messages.
     package private(set) var steps: [String] = []
 
     package init(seed: UInt64) throws {

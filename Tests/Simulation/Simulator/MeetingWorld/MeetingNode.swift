@@ -17,7 +17,7 @@ package struct MeetingNode {
         var instance: InstanceID { credential.certificate.contents.instance! }
     }
 
-    /// What a sidecar that listens was told of an instance.
+    /// A subscribed sidecar's knowledge of an instance.
     struct Told {
         let topic: TopicID
         let until: MonotonicTime
@@ -25,9 +25,9 @@ package struct MeetingNode {
 
     package let name: String
     let configuration: NodeConfiguration
-    /// Which the host has now.
+    /// The host's current address.
     var address: IPAddress
-    /// On which side of a cut it is.
+    /// The host's side of a partition.
     var side = 0
     /// Counts the runs of its node; nothing that was meant for an earlier one counts.
     var run = 0
@@ -37,24 +37,24 @@ package struct MeetingNode {
     var credential: Credential!
     var sequence: UInt64 = 0
     var topics = HostTopics()
-    /// Hosts that it misses, as it says them.
+    /// The hosts that this one reports as missing, encoded.
     var missed: [UInt8] = []
-    /// What it says on the local network.
+    /// The host's announcement for LAN discovery.
     var lanAnnouncement: LANAnnouncement?
-    /// By the connection's number here, its place among the world's.
+    /// Maps each connection's local number to its index in the world's connections.
     var links: [TopicTable.Neighbour: Int] = [:]
     var workloads: [Workload] = []
     var listensTo: Set<WorkloadName> = []
     var told: [InstanceID: Told] = [:]
     var malice = MeetingMalice()
-    /// With headers, acknowledgements, and the signs of life that are due where nothing else is said.
+    /// Includes headers, acknowledgements, and the keepalives of idle connections.
     package internal(set) var sentBytes = 0
     private var lastOutput: [TopicTable.Neighbour: MonotonicTime] = [:]
     /// Messages, by their sort.
     package internal(set) var sent: [String: Int] = [:]
     /// Neighbours that it has replaced for their faults.
     package internal(set) var replacements = 0
-    // What is on its disk.
+    // The contents of the host's disk.
     var savedHosts: [UInt8]?
     var savedMemories: [UInt8] = []
 
@@ -65,7 +65,7 @@ package struct MeetingNode {
     /// The sidecar that listens.
     static let listener = TopicTable.Client(number: 1)
 
-    /// Says what has been due on this connection since the last word there, and acknowledges as much of the other end's.
+    /// Accounts for the keepalives due since this connection's last message, and for acknowledging as many of the peer's.
     mutating func showLife(on link: TopicTable.Neighbour, until now: MonotonicTime) {
         let silence = now - (lastOutput.updateValue(now, forKey: link) ?? now)
         let signs = Int(silence.nanoseconds / Limits.pingDuration.nanoseconds)
@@ -84,7 +84,7 @@ package struct MeetingNode {
 }
 
 extension NodeMessage {
-    /// For who counts them.
+    /// The message's kind, for the counters.
     fileprivate static func gossipSort(_ message: OverlayMessage) -> String {
         switch message {
         case .have: "have"

@@ -1,4 +1,4 @@
-// What the hosts of a MeetingWorld believe, and what of it is wrong.
+// The beliefs of a MeetingWorld's hosts, compared with the truth.
 
 import NodeLogic
 import Primitives
@@ -35,14 +35,14 @@ extension MeetingWorld {
         }
     }
 
-    /// Counts the signs of life until now.
+    /// Counts the keepalives until now.
     package mutating func showLife() {
         for index in nodes.indices {
             for link in nodes[index].links.keys { nodes[index].showLife(on: link, until: now) }
         }
     }
 
-    /// Hosts of whom this one believes that they are gone.
+    /// The hosts that this host believes to be gone.
     package func absent(from index: Int) -> [String] {
         nodes[index].table.hosts(at: time).filter { !$0.isHere }.map(\.name)
     }

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Each host runs the product's Neighbourhood and TopicTable; this world is their shell: it dials, carries messages and
-//   LAN announcements, and looks at addresses every few seconds. A connection keeps its order. Across a cut, or by an address
-//   that its host no longer has, nothing arrives; after 45 s without a word both ends give it up.
+//   Each host runs the product's Neighbourhood and TopicTable; this world is their shell: it dials, carries messages and LAN
+//   announcements, and looks at addresses every few seconds. A connection keeps its order. Across a partition, or by an address
+//   that its host no longer has, nothing arrives; after 45 s of silence both ends give it up.
 
 import Identity
 import NodeLogic
@@ -30,7 +30,7 @@ package struct MeetingWorld {
         let link: TopicTable.Neighbour
         /// The host's own address of the connection.
         let address: IPAddress
-        /// Where it was dialled; nil at the side that was.
+        /// The dialled address; nil at the accepting end.
         let dialled: String?
     }
 
@@ -38,7 +38,7 @@ package struct MeetingWorld {
         let ends: [End]
         let delay: MonotonicTime.Duration
         var isOpen = true
-        /// Said, and not arrived: the way is cut.
+        /// Messages that were sent, and wait while the path is broken.
         var waiting: [(fromFirst: Bool, NodeMessage)] = []
         var silence: MonotonicTime?
     }
@@ -104,7 +104,7 @@ package struct MeetingWorld {
         nodes[index].links = [:]
     }
 
-    /// To an address that nobody has had.
+    /// Moves a host to an address that has never been used.
     package mutating func move(_ index: Int) {
         leftAddresses.append(nodes[index].address)
         lastAddress += 1
@@ -112,7 +112,7 @@ package struct MeetingWorld {
         noticeSilence()
     }
 
-    /// To one that a host had once, as routers give them out again.
+    /// Moves a host to a previously used address, as routers reassign them.
     package mutating func moveToLeftAddress(_ index: Int) {
         guard !leftAddresses.isEmpty else { return }
         let old = nodes[index].address
@@ -121,7 +121,7 @@ package struct MeetingWorld {
         noticeSilence()
     }
 
-    /// Each host on its side hears only those of the same.
+    /// Partitions the network: each host hears only the hosts on its side.
     package mutating func cut(_ sides: [Int]) {
         for (index, side) in sides.enumerated() { nodes[index].side = side }
         noticeSilence()
@@ -136,7 +136,7 @@ package struct MeetingWorld {
         register(index, nodes[index].workloads.count - 1)
     }
 
-    /// On all hosts, each of which listens to the others'.
+    /// Runs a workload on all hosts, each of which subscribes to the others' instances.
     package mutating func runEverywhere(_ name: String) {
         guard let name = try? WorkloadName(namespace: "mesh", name: name) else { return }
         for index in nodes.indices {
@@ -234,7 +234,7 @@ package struct MeetingWorld {
 
     // MARK: Connections
 
-    /// Whether what is said on it arrives.
+    /// Whether messages on this connection arrive.
     private func isWhole(_ index: Int) -> Bool {
         let ends = connections[index].ends
         return nodes[ends[0].node].side == nodes[ends[1].node].side
@@ -269,7 +269,7 @@ package struct MeetingWorld {
             "\(nodes[$0].endpoint)" == address && nodes[$0].side == nodes[index].side
         }
         guard let callee, nodes[callee].isAlive, callee != index else {
-            // Refused by a host, or by nobody.
+            // A host refuses at once; without a host the dial times out.
             let duration = callee == nil ? MonotonicTime.Duration.seconds(3) : .milliseconds(1)
             return events.add(.fail(index, run: run, address: address), at: now + duration)
         }
@@ -315,7 +315,7 @@ package struct MeetingWorld {
         for end in connections[index].ends { part(end, from: index) }
     }
 
-    /// One end is closed. The other hears of it only where the way is whole.
+    /// Closes one end. The other end notices only if the path works.
     private mutating func part(_ end: End, from position: Int) {
         let index = end.node
         guard isCurrent(index, end.run), nodes[index].links.removeValue(forKey: end.link) != nil else {
@@ -469,7 +469,7 @@ package struct MeetingWorld {
 
     // MARK: What it should come to
 
-    /// What isn't as it should be in a network without faults; empty once all is well.
+    /// The differences from the expected state of a network without faults; empty once all is well.
     package var shortcomings: [String] {
         var problems: [String] = []
         for (index, node) in nodes.enumerated() where node.isAlive {

@@ -11,17 +11,17 @@ package enum LatencyMap {
         "São Paulo",
     ]
 
-    /// Above the diagonal.
+    /// The matrix of round trips, above its diagonal.
     private static let rows: [[UInt64]] = [
         [34, 31, 123, 113, 116, 149, 185, 143, 145], [19, 93, 82, 108, 168, 216, 162, 129],
         [91, 76, 88, 174, 214, 166, 118], [13, 29, 233, 250, 228, 196], [27, 243, 261, 243, 186],
         [258, 275, 257, 207], [122, 9, 293], [115, 328], [284],
     ]
 
-    /// Between two nodes of one city.
+    /// The round trip between two nodes of one city.
     private static let near: UInt64 = 2
 
-    /// One way, in microseconds, from each city to each.
+    /// The one-way latency for each pair of cities, in microseconds.
     package static let oneWay: [UInt64] = cities.indices.flatMap { from in
         cities.indices.map { to in
             let trip = from == to ? near : rows[min(from, to)][max(from, to) - min(from, to) - 1]

@@ -1,15 +1,15 @@
-// What happens to an OverlayWorld, step by step, and what it comes to.
+// The steps of an OverlayWorld's history, and the resulting figures.
 
 import Primitives
 
-/// How soon an update was where, and what that cost each node.
+/// How fast updates spread, and their cost for each node.
 package struct OverlayFigures {
-    /// Of the honest nodes that live, in percent, by tenths of a second.
+    /// The percentage of live honest nodes that were reached, by tenths of a second.
     package var reach: [Double] = []
     /// Seconds until 99 and 99.9 % had it; nil: never.
     package var to99: Double?
     package var to999: Double?
-    /// Nodes that live and don't have it, or what has followed it, of all that was told.
+    /// Live nodes that have neither an update nor its successor, summed over all updates.
     package let missing: Int
 
     init(_ items: [OverlayItem], missing: Int) {
@@ -53,7 +53,7 @@ extension OverlayWorld {
         nodes.reduce(0) { $0 + ($1.isAlive && $1.isHonest && $1.domain == 0 ? 1 : 0) }
     }
 
-    /// Any honest one that lives.
+    /// A random live honest node.
     package mutating func someone() -> Int {
         while true {
             let index = Int(random.next() % UInt64(nodes.count))
@@ -67,7 +67,7 @@ extension OverlayWorld {
         tell(updates, every: 500)
     }
 
-    /// So many updates, one after the other, of any honest nodes.
+    /// Publishes `count` updates in sequence, from random honest nodes.
     @discardableResult
     package mutating func tell(_ count: Int, every milliseconds: UInt32, then rest: UInt32 = 0)
         -> OverlayFigures
@@ -81,7 +81,7 @@ extension OverlayWorld {
         return figures(since: first)
     }
 
-    /// What has come of all that was told since the item at this place.
+    /// The figures for all updates from index `first` on.
     package func figures(since first: Int) -> OverlayFigures {
         let told = items[first...].filter { $0.isGenuine && $0.domain == 0 }
         return OverlayFigures(Array(told), missing: told.reduce(0) { $0 + lacking($1) })
@@ -89,7 +89,7 @@ extension OverlayWorld {
 
     private func lacking(_ item: OverlayItem) -> Int {
         var count = 0
-        // By its place, as a whole node is much to copy.
+        // By index, since copying a whole node is expensive.
         for index in nodes.indices
         where nodes[index].isAlive && nodes[index].isHonest && nodes[index].domain == 0 {
             let held = nodes[index].held[item.subject]
@@ -107,12 +107,12 @@ extension OverlayWorld {
         }
     }
 
-    /// So many of a hundred vanish without a word.
+    /// Kills about this percentage of the nodes silently.
     package mutating func lose(percent: UInt64) {
         for index in nodes.indices where random.next() % 100 < percent { kill(index, silently: true) }
     }
 
-    /// Whether all honest nodes that live hold the same.
+    /// The number of live honest nodes whose updates differ from the most common set.
     package var differing: Int {
         var counts: [[UInt32]: Int] = [:]
         for node in nodes where node.isAlive && node.isHonest && node.domain == 0 {

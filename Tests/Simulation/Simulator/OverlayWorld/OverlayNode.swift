@@ -3,13 +3,13 @@
 import Overlay
 import Primitives
 
-/// Which updates a node of this world holds, and what it cost it.
+/// A simulated node: the updates that it holds, and its traffic.
 package struct OverlayNode {
     package enum Release: UInt8 {
         /// Tells all neighbours everything at once, and knows nothing of digests.
         case former
         case current
-        /// Says things besides that nobody else knows.
+        /// Also sends messages that other releases don't know.
         case later
     }
 
@@ -18,9 +18,9 @@ package struct OverlayNode {
         /// Says that it has everything, and sends nothing.
         case withholds
         case delays
-        /// Sends what was over long ago.
+        /// Sends long outdated updates.
         case replays
-        /// Sends what nobody has signed, and what another domain has.
+        /// Sends unsigned updates, and those of another domain.
         case forges
     }
 
@@ -28,7 +28,7 @@ package struct OverlayNode {
     var views: PeerViews
     /// Neighbours that know no digests.
     var plain: [UInt32] = []
-    /// By subject: the newest item of it, counted from 1.
+    /// By subject: the number of its newest item, counted from 1.
     var held: [UInt32]
     let city: UInt8
     let domain: UInt8
@@ -45,7 +45,7 @@ package struct OverlayNode {
 
     var isHonest: Bool { conduct == .honest }
 
-    // Mutating, so that nothing is copied for them: half of the time went there.
+    // These are mutating to avoid copies, which took half of the run time.
     mutating func nextGossip() -> MonotonicTime? { gossip.nextDeadline }
     mutating func nextReview() -> MonotonicTime? { views.nextDeadline }
 }
@@ -59,12 +59,12 @@ package struct OverlayItem {
     let isGenuine: Bool
     let domain: UInt8
     package let begin: UInt32
-    /// Honest nodes that have it, by tenths of a second since its begin; the last stands for all later ones.
+    /// Honest nodes that have it, by tenths of a second since publication; the last stands for all later ones.
     package var arrivals = [Int](repeating: 0, count: OverlayItem.tenths)
 
     static let tenths = 1_200
 
-    /// Whom it has reached until so many ms after its begin.
+    /// The number of nodes reached within this time after publication.
     package func reached(within milliseconds: Int) -> Int {
         arrivals.prefix(milliseconds / 100).reduce(0, +)
     }
@@ -73,19 +73,19 @@ package struct OverlayItem {
 package struct OverlaySettings {
     package var nodes: Int
     package var seed: UInt64 = 1
-    /// Of one alone all nodes are near each other.
+    /// With a single city, all nodes are near each other.
     package var cities = LatencyMap.cities.count
-    /// Packets that are lost, of a thousand, and come after TCP has sent them again.
+    /// Lost packets per thousand; they arrive after TCP's retransmission.
     package var lostPerMille: UInt64 = 10
-    /// Nodes that go, and as many that come back, of a thousand in an hour.
+    /// Nodes per thousand that leave in an hour; as many come back.
     package var changesPerMille: UInt64 = 100
     package var hostilePerMille: UInt64 = 0
     package var formerPerMille: UInt64 = 0
     package var laterPerMille: UInt64 = 0
-    /// In a second domain, on the same network.
+    /// Nodes per thousand that belong to a second domain on the same network.
     package var othersPerMille: UInt64 = 0
     package var subjects = 8
-    /// Of an update on the wire, with what is around it.
+    /// An update's size on the wire, including overhead.
     package var itemBytes = 700
 
     package init(nodes: Int) { self.nodes = nodes }

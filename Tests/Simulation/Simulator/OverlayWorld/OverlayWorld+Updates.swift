@@ -1,12 +1,12 @@
-// What the nodes of an OverlayWorld tell each other, honest ones and others.
+// The exchange of updates between an OverlayWorld's nodes, honest and hostile.
 
 import Overlay
 import Primitives
 
 extension OverlayWorld {
-    /// A node has something new to say of a subject.
+    /// Publishes a node's update about a subject.
     ///
-    /// - Returns: the item's place in `items`.
+    /// - Returns: the item's index in `items`.
     @discardableResult
     package mutating func publish(_ subject: Int, by index: Int, isEnd: Bool = false) -> Int {
         let last = items.last { $0.subject == subject && $0.isGenuine && $0.domain == nodes[index].domain }
@@ -41,7 +41,7 @@ extension OverlayWorld {
         learn(item, from: from, at: to)
     }
 
-    /// Verified, and new to this node.
+    /// Takes an item that is verified, and new to this node.
     private mutating func learn(_ item: Int, from sender: UInt32?, at index: UInt32) {
         let place = Int(index)
         let updates = items[item]
@@ -51,7 +51,7 @@ extension OverlayWorld {
         nodes[place].held[updates.subject] = UInt32(item + 1)
         switch nodes[place].conduct {
         case .withholds where sender != nil:
-            // It says to all that it has it.
+            // The node tells all its neighbours that it has the item.
             for other in nodes[place].views.linked {
                 say(.have([Self.id(of: item)]), from: index, to: UInt32(other))
             }
@@ -74,7 +74,7 @@ extension OverlayWorld {
     }
 
     private mutating func forge(_ subject: Int, from index: UInt32) {
-        // The same for all forgers, so that a million of them leave no more.
+        // All forgers share the forged items, so that a million forgers add no more.
         let isThere = items.indices.contains { items[$0].subject == subject && !items[$0].isGenuine }
         if !isThere {
             for (isGenuine, domain) in [(false, UInt8(0)), (true, 1)] {
@@ -94,7 +94,7 @@ extension OverlayWorld {
     mutating func push(_ id: UpdateID, from: UInt32, to: UInt32) {
         guard let item = item(id), nodes[Int(from)].held[items[item].subject] > 0 else { return }
         guard nodes[Int(from)].conduct != .withholds else { return }
-        // Whoever asks for something that is over gets what has followed it.
+        // A request for an outdated item gets its successor.
         let held = Int(nodes[Int(from)].held[items[item].subject] - 1)
         if held != item { say(.lack([id]), from: from, to: to) }
         send(held, from: from, to: to)
@@ -116,7 +116,7 @@ extension OverlayWorld {
         nodes[Int(index)].sentMessages += 1
     }
 
-    /// With the record and the headers of a packet around it.
+    /// The message's size, including the record's and the packet's headers.
     static func bytes(of message: OverlayMessage) -> Int {
         let around = 2 + 16 + 5 + 66
         return switch message {

@@ -5,7 +5,7 @@
 //   Each node runs the product's PeerViews and Gossip; this world is their shell: it connects, carries what they say and
 //   keeps what is new, as an AnnouncementStore does, without the signatures. Packets take as long as between the cities of
 //   LatencyMap. Nodes speak by TCP: a lost packet comes later. A node that dies says nothing, which its neighbours notice
-//   after 45 s; so is a cut.
+//   after 45 s; the same goes for a partition.
 
 import Overlay
 import Primitives
@@ -18,7 +18,7 @@ package struct OverlayWorld {
         case call(from: UInt32, to: UInt32)
         case answer(from: UInt32, to: UInt32, isWilling: Bool)
         case close(from: UInt32, to: UInt32)
-        /// Nothing has come for so long.
+        /// A neighbour's silence has reached the timeout.
         case silence(of: UInt32, at: UInt32)
         case timer(UInt32)
         case change
@@ -64,7 +64,7 @@ package struct OverlayWorld {
             conduct: conduct)
     }
 
-    /// One of a former release connects to all whom it knows, and parts from nobody.
+    /// A node of a former release connects to all nodes that it knows, and drops none.
     private mutating func views(_ release: OverlayNode.Release) -> PeerViews {
         guard release == .former else { return PeerViews(chance: random.next()) }
         return PeerViews(chance: random.next(), links: Limits.overlayCandidatesMaximum...128)
@@ -234,7 +234,7 @@ package struct OverlayWorld {
             && nodes[Int(to)].views.linked.contains(UInt64(from))
     }
 
-    /// One way, in ms. Linux sends again after 200 ms and a round trip.
+    /// The one-way delay, in ms. Linux sends again after 200 ms and a round trip.
     mutating func delay(_ from: UInt32, _ to: UInt32) -> UInt32 {
         let cities = LatencyMap.cities.count
         let way = LatencyMap.oneWay[Int(nodes[Int(from)].city) * cities + Int(nodes[Int(to)].city)]
@@ -244,7 +244,7 @@ package struct OverlayWorld {
         return UInt32(microseconds / 1_000 + 1)
     }
 
-    /// As a session between nodes notices it.
+    /// The time that a session between nodes takes to notice silence, in ms.
     static let silence: UInt32 = 45_000
 
     // MARK: Nodes that come and go
@@ -261,7 +261,7 @@ package struct OverlayWorld {
         add(.change, after: 1_000)
     }
 
-    /// It says nothing more. Half of the time that is seen at once.
+    /// Stops a node. Unless `silently`, its neighbours notice at once half of the time.
     package mutating func kill(_ index: Int, silently: Bool = false) {
         guard nodes[index].isAlive else { return }
         nodes[index].isAlive = false
@@ -283,7 +283,7 @@ package struct OverlayWorld {
         begin(index)
     }
 
-    /// Each node on its side hears only those of the same, until all are on one.
+    /// Partitions the network: each node hears only its own side, until all are on the same side.
     package mutating func cut(_ sideOf: (Int) -> UInt8) {
         for index in nodes.indices { nodes[index].side = sideOf(index) }
         for index in nodes.indices where nodes[index].isAlive {

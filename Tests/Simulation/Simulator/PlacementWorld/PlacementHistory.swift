@@ -1,5 +1,5 @@
-// One history of a domain of one to five hosts, by a seed: hosts join, crash, stand still, are cut off and fail to start things, while specs
-// change; then all of that ends.
+// A seeded history of a domain of one to five hosts: hosts join, crash, pause, are cut off and fail to start programs, while
+// specs change; then all faults end.
 
 import Identity
 import Placement
@@ -8,10 +8,10 @@ import Workloads
 
 package struct PlacementHistory {
     package private(set) var world: PlacementWorld
-    /// From the end of all faults until all was as wanted; nil where it never was.
+    /// The time from the end of all faults until the specs were met; nil if they never were.
     package private(set) var healed: MonotonicTime.Duration?
 
-    /// Told of the world every quarter of a second after its faults.
+    /// Called with the world every quarter of a second after its faults.
     private let trace: ((PlacementWorld) -> Void)?
 
     package init(seed: UInt64, trace: ((PlacementWorld) -> Void)? = nil) throws {
@@ -28,7 +28,7 @@ package struct PlacementHistory {
         world.startDuration = [.milliseconds(20), .milliseconds(500), .seconds(4)][Int(random.next() % 3)]
         world.provingDuration = [.milliseconds(0), .seconds(1)][Int(random.next() % 2)]
         let names = try (0..<4).map { try WorkloadName(namespace: "default", name: "w\($0)") }
-        // One that must never run twice: an operator moves it now and then, and never while its host doesn't answer.
+        // A workload that must never run twice: an operator moves it at times, but never while its host doesn't answer.
         var once = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "once"), version: 1)
         once.placement.home = world.hosts[0].name
         world.apply(once, on: 0)

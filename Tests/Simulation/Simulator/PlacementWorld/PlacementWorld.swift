@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Each host runs the product's HostPlacer. What one says reaches the others after a moment; where the way is cut, or a
-//   host stands still, the last word waits and comes when it can, as with replicas that merge. Runners start and end
-//   programs, and lose orders at times: the placer repeats them.
+//   Each host runs the product's HostPlacer. A host's writes reach the others after a moment; during a partition or a pause the
+//   latest value waits, and arrives when it can, as with replicas that merge. Runners start and end programs, and lose orders at
+//   times: the placer repeats them.
 
 import Identity
 import Placement
@@ -16,15 +16,15 @@ package struct PlacementWorld {
         case beat(Int)
         case heard(of: Int, beat: UInt64, at: Int)
         case hostStatus(of: Int, at: Int)
-        /// What was just applied there, behind that host's host status.
+        /// A spec that was just applied on a host arrives, after that host's status.
         case spec(WorkloadName, of: Int, at: Int)
         case specs(of: Int, at: Int)
-        /// A host that has begun again finds the others.
+        /// A restarted host finds the others.
         case meet(Int)
         case decide(Int)
         /// A program has begun, ended, or failed to.
         case settle(Int, Slot, epoch: UInt64)
-        /// One that began then has run for a while: it has shown that it works, or ends.
+        /// A program that started at `begun` has run for a while: it has proved that it works, or ends.
         case prove(Int, Slot, begun: MonotonicTime)
         case vanish(Int, Slot)
     }
@@ -37,17 +37,17 @@ package struct PlacementWorld {
     private var stamp: UInt64 = 0
     private var askedAt: [Slot: MonotonicTime] = [:]
 
-    /// Of a thousand messages and orders so many are lost; what a state says comes again a second later.
+    /// Lost messages and orders per thousand; the state's messages are repeated a second later.
     package var lossPerMille: UInt64 = 0
     package var delayMaximum = MonotonicTime.Duration.milliseconds(10)
     /// After so many messages one is lost; nil for none.
     package var losesAfter: Int?
     package var startDuration = MonotonicTime.Duration.milliseconds(50)
-    /// What a program has to run for, to show that its version works.
+    /// How long a program has to run to show that its version works.
     package var provingDuration = MonotonicTime.Duration.milliseconds(0)
     /// Versions whose programs end again and again, and how long each runs.
     package var brokenVersions: [UInt64: MonotonicTime.Duration] = [:]
-    /// What each workload has to do, in thousandths of a processor: all its instances share it.
+    /// Each workload's load, in thousandths of a processor: all its instances share it.
     package var work: [WorkloadName: UInt64] = [:]
 
     package init(hosts count: Int, seed: UInt64, capacity: PlacementSettings.Reserve) {
@@ -99,7 +99,7 @@ package struct PlacementWorld {
         hosts[index].programs = [:]
     }
 
-    /// It begins again, with its replica as it was, and a wall clock that may have been set back.
+    /// Restarts a host, with its replica as it was, and a wall clock that may have been set back.
     ///
     /// - Parameter deaf: how long it takes to find the other hosts.
     package mutating func restart(
@@ -131,7 +131,7 @@ package struct PlacementWorld {
         hosts[index].pausedUntil = now + duration
     }
 
-    /// Each host on its side hears only those of the same.
+    /// Partitions the network: each host hears only the hosts on its side.
     package mutating func cut(_ sides: [Int]) {
         for (index, side) in sides.enumerated() { hosts[index].side = side }
     }
@@ -141,7 +141,7 @@ package struct PlacementWorld {
         for index in hosts.indices { catchUp(index) }
     }
 
-    /// What a host says now, and what others say, comes to the other side.
+    /// Exchanges the current state between a host and all others.
     private mutating func catchUp(_ index: Int) {
         for other in hosts.indices where other != index {
             send(.hostStatus(of: other, at: index))
@@ -181,7 +181,7 @@ package struct PlacementWorld {
         for other in hosts.indices where other != index { send(.hostStatus(of: index, at: other)) }
     }
 
-    /// False where the host is gone; one that stands still takes it when it wakes.
+    /// False if the host is gone; a paused host handles the event when it wakes.
     private mutating func isAwake(_ index: Int, _ event: Event) -> Bool {
         guard hosts[index].isAlive else { return false }
         guard let until = hosts[index].pausedUntil else { return true }
@@ -209,7 +209,7 @@ package struct PlacementWorld {
             schedule(index, at: now)
         case .heard(let other, let beat, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            // A host's counter begins again with it, and its host status's time tells that apart.
+            // A host's counter restarts with the host; the start time in its status tells the runs apart.
             let isBack = hosts[index].placer.hear(
                 hosts[other].name, beat: beat &+ hosts[other].placer.hostStatus.begun << 32,
                 hosts[other].placer.usages, at: now)
@@ -252,7 +252,7 @@ package struct PlacementWorld {
         if program.launch.isOnTrial {
             events.add(.prove(index, slot, begun: program.begun), at: now + (life ?? provingDuration))
         }
-        // Its runner tries again.
+        // The host's runner tries again.
         if program.launch.standing != .ready { events.add(event, at: now + .seconds(1)) }
         if program.launch.standing == .ready, let asked = askedAt[slot] {
             tally.delays.append((program.begun - asked).milliseconds)
@@ -348,7 +348,7 @@ package struct PlacementWorld {
 
     // MARK: What it should come to
 
-    /// What isn't yet as the specs want it; empty once all is.
+    /// The differences between the specs and the running programs; empty once there are none.
     package var shortcomings: [String] {
         var wanted: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
         for host in hosts {

@@ -17,24 +17,24 @@ package struct SimulatedHost {
     package var facts = HostPlacer.Facts()
     package var programs: [Slot: Program] = [:]
     package var isAlive = true
-    /// Its processes stand still until then.
+    /// The host's processes are paused until this time.
     package var pausedUntil: MonotonicTime?
-    /// Whether nothing that it starts begins, as with a full disk.
+    /// Whether every start of a program fails, as with a full disk.
     package var isSick = false
     /// Whether its runner starts nothing, and says nothing of it.
     package var startsNothing = false
-    /// Until then it has begun again, and has found no other host yet.
+    /// Until this time the restarted host hasn't found any other host.
     package var deafUntil = MonotonicTime(nanoseconds: 0)
-    /// On which side of a cut it is.
+    /// The host's side of a partition.
     package var side = 0
     package var beat: UInt64 = 0
     /// Specs with their stamps, as its replica of the state has them.
     package var specs: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
-    /// Until then it has just begun, and decides nothing.
+    /// Until this time the newly started host decides nothing.
     package var listensUntil = MonotonicTime(nanoseconds: 0)
     /// When it decides next; nil where nothing is due.
     var decidesAt: MonotonicTime?
-    /// Of each other host, the last host status that was sent there.
+    /// This host's status as it was last sent to the others.
     var shown: HostStatus?
 
     init(_ name: String, begun: UInt64) {
@@ -43,7 +43,7 @@ package struct SimulatedHost {
     }
 }
 
-/// What became of a history, in numbers.
+/// The statistics of a history.
 package struct PlacementTally {
     package var starts = 0
     package var ends = 0
@@ -51,7 +51,7 @@ package struct PlacementTally {
     package var reasons: [String: Int] = [:]
     /// Each time a host had promised more than it has.
     package var overbooked: [String] = []
-    /// Each time something began that must never run twice, and ran elsewhere.
+    /// Each start of a program that must never run twice while it ran elsewhere.
     package var doubled: [String] = []
     /// From the spec to the start of each slot's first program, in milliseconds.
     package var delays: [UInt64] = []

@@ -1,8 +1,8 @@
 import Primitives
 import ReplicatedState
 
-/// What all replicas together have done, checked as it happens: one leader a term, one vote a term, logs that match,
-/// leaders that have all that was committed, one history of committed entries, and one state behind each.
+/// Checks Raft's invariants over all replicas as they run: one leader a term, one vote a term, logs that match,
+/// leaders that have all that was committed, one history of committed entries, and one state after each.
 final class RaftLedger {
     private struct TermKey: Hashable {
         var term: UInt64
@@ -24,7 +24,7 @@ final class RaftLedger {
     private(set) var committed: [(entry: RaftEntry, in: UInt64)] = []
     private var states: [Registers] = []
     private var requests: Set<Request> = []
-    /// Of the last membership that is committed.
+    /// The number of voters in the last committed membership.
     private(set) var voters: Int?
     private(set) var elections = 0
     private(set) var snapshots = 0
@@ -94,7 +94,7 @@ final class RaftLedger {
         }
     }
 
-    /// Behind an entry all replicas have the same state.
+    /// After an entry all replicas have the same state.
     func see(_ index: UInt64, _ registers: Registers, of replica: SimulatedRaft) {
         guard index > 0, index <= states.count else { return }
         if states[Int(index) - 1] != registers {

@@ -1,27 +1,27 @@
 import Primitives
 import ReplicatedState
 
-/// One run of a `RaftWorld`: its seed decides about messages and clients, its steps are the faults.
+/// A run of a `RaftWorld`: its seed decides about messages and clients, its steps are the faults.
 package struct RaftScenario: Sendable {
     package enum Step: Hashable, Sendable {
-        /// The process ends after so many effects more, with the power or without, and is started again.
+        /// The process ends after `effects` more effects, with or without a power failure, and restarts.
         case crash(Int, effects: Int, power: UInt64?, down: UInt64)
         /// All processes end at once.
         case blackout(power: UInt64, down: UInt64)
-        /// It gives its leadership away and ends in order.
+        /// The replica hands over its leadership, and shuts down cleanly.
         case stop(Int, down: UInt64)
         case pause(Int, milliseconds: UInt64)
-        /// One direction only.
+        /// Blocks one direction only.
         case block(from: Int, to: Int, milliseconds: UInt64)
         case isolate(Int, milliseconds: UInt64)
-        /// Two parts that don't hear each other: bit by bit, who is in which.
+        /// A partition in two; each bit gives one replica's side.
         case split(UInt64, milliseconds: UInt64)
         /// The replica that leads by then is the one that is cut off, or paused.
         case isolateLeader(milliseconds: UInt64)
         case pauseLeader(milliseconds: UInt64)
-        /// It is gone permanently with its disk, where the others are enough.
+        /// The replica and its disk are lost permanently, provided that the others are enough.
         case lose(Int)
-        /// So long each replica that comes to lead ends within a few effects, or is cut off.
+        /// For this duration each new leader crashes within a few effects, or is cut off.
         case storm(UInt64, milliseconds: UInt64)
         /// A spare replica joins, and an old one may leave.
         case members(UInt64)
@@ -71,7 +71,7 @@ package struct RaftScenario: Sendable {
 
     package func run(_ mutant: RaftMutant = .none) -> Outcome { RaftWorld(self, mutant).run() }
 
-    /// The steps that a failure needs.
+    /// The scenario, reduced to the steps that its failure needs.
     package func shrunk(_ mutant: RaftMutant = .none, runs: Int = 300) -> RaftScenario {
         var small = self
         small.steps = Shrinker.minimal(steps, runsMaximum: runs) { steps in
@@ -101,7 +101,7 @@ extension RaftScenario {
             steps.append(.at(below(milliseconds), .storm(below(.max), milliseconds: 1_000 + below(3_000))))
         }
         if hasWitness {
-            // One is silent until the other goes on alone; as it comes back the other falls silent.
+            // A replica is isolated until the other goes on alone; as it returns, the other is isolated.
             let first = Int(below(2))
             let duration = 500 + below(900)
             let start = 500 + below(2_000)
@@ -134,7 +134,7 @@ extension RaftScenario {
                             : below(3) == 0 ? .lose(one) : .isolateLeader(milliseconds: below(1_500))
                     }
                 steps.append(.at(time, step))
-                // While members change is the time to fall apart.
+                // A change of members is the critical time for a partition.
                 if case .members = step, below(2) == 0 {
                     steps.append(.at(time + below(60), .split(below(.max), milliseconds: 200 + below(1_500))))
                 }
@@ -151,7 +151,7 @@ extension RaftScenario {
 // MARK: - As text
 
 extension RaftScenario: CustomStringConvertible {
-    /// As Swift that can be pasted.
+    /// The scenario as Swift code that can be pasted.
     package var description: String {
         let lines = steps.map { timed in
             let step = "\(timed.step)".replacing("RaftScenario.Step.", with: "").replacing(

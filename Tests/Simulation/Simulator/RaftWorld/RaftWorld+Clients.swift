@@ -1,7 +1,7 @@
 import Primitives
 import ReplicatedState
 
-/// Asks its replica for one thing at a time.
+/// A client that sends its replica one request at a time.
 struct RegisterClient {
     enum Waiting: Equatable {
         case request(UInt64)
@@ -10,10 +10,10 @@ struct RegisterClient {
 
     let replica: Int
     var waiting: Waiting?
-    /// In the history.
+    /// The current operation's index in the history.
     var operation = 0
     var register = 0
-    /// What it has seen last, by register.
+    /// The last value that the client saw in each register.
     var seen = [UInt32](repeating: 0, count: Registers.count)
     /// Answers since the faults ended.
     var served = 0

@@ -38,7 +38,7 @@ extension RaftWorld {
         }
     }
 
-    /// A leader is to end soon after it has begun, or is cut off with what it alone has.
+    /// Crashes a new leader soon, or cuts it off with entries that it alone has.
     func strike(_ replica: SimulatedRaft) {
         guard replica.isLeading, now < storm.until, let term = replica.core?.hardState.currentTerm,
             term > storm.term
@@ -66,7 +66,7 @@ extension RaftWorld {
         end(replica)
     }
 
-    /// Of the latest term, where several take themselves for it.
+    /// The leader; if several replicas believe that they lead, the one with the latest term.
     var leader: SimulatedRaft? {
         replicas.filter(\.isLeading).max {
             ($0.core?.hardState.currentTerm ?? 0) < ($1.core?.hardState.currentTerm ?? 0)
@@ -85,7 +85,7 @@ extension RaftWorld {
         }
     }
 
-    /// One that leaves doesn't come back.
+    /// A replica that leaves doesn't come back.
     private func changeMembers(_ word: UInt64) {
         guard let leader, let members = leader.core?.members, !members.isJoint else { return }
         let present = members.all

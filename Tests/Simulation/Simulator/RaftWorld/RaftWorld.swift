@@ -69,7 +69,7 @@ package final class RaftWorld {
     /// Replicas that left the group, or are leaving it.
     var retired: Set<Int> = []
     var storm: (random: SeededRandom, until: MonotonicTime, term: UInt64)
-    /// One that doesn't come back.
+    /// The replica that is permanently lost.
     var lost: Int?
 
     package init(_ scenario: RaftScenario, _ mutant: RaftMutant = .none) {
@@ -136,7 +136,7 @@ package final class RaftWorld {
             if case .wake(_, let incarnation) = event, incarnation == replica.incarnation {
                 replica.wakesAt = replica.pausedUntil
             }
-            // What arrived meanwhile is read behind the first deadline, or before it.
+            // Messages that arrived during the pause are read before or after the first deadline.
             var slack: UInt64 = 0
             if case .message = event { slack = random.next() % 3 }
             return queue.add(event, at: replica.pausedUntil + .milliseconds(slack))
@@ -149,10 +149,10 @@ package final class RaftWorld {
             if replicas[index].incarnation == incarnation { end(replicas[index]) }
         case .close(let index, let incarnation):
             guard replicas[index].incarnation == incarnation else { return }
-            // One that still reads its log just ends.
+            // A replica that still reads its log just ends.
             if replicas[index].core == nil { end(replicas[index]) } else { touch(index) { $0.close(at: $1) } }
         case .wake(let index, let incarnation):
-            // One that was overtaken by an earlier one is for nobody.
+            // Ignores a wake-up that an earlier one has replaced.
             guard replicas[index].incarnation == incarnation, replicas[index].wakesAt == time else { return }
             replicas[index].wakesAt = nil
             touch(index) { $0.wake(at: $1) }
@@ -170,7 +170,7 @@ package final class RaftWorld {
         }
     }
 
-    /// Whose pause holds it up.
+    /// The replica whose pause delays this event.
     private func subject(_ event: Event) -> SimulatedRaft? {
         switch event {
         case .wake(let index, _), .disk(let index, _), .message(_, let index, _), .close(let index, _):
@@ -180,7 +180,7 @@ package final class RaftWorld {
         }
     }
 
-    /// Something happens at a replica, and everything that follows at once.
+    /// Runs an action at a replica, and handles all its immediate effects.
     func touch(_ index: Int, _ action: (SimulatedRaft, MonotonicTime) -> Void) {
         let replica = replicas[index]
         action(replica, replica.clock.now(at: now).monotonic)

@@ -1,7 +1,7 @@
 import Primitives
 import ReplicatedState
 
-/// What the world's clients do with its registers, each with its answer.
+/// A client's operation on a register, with its answer.
 package enum RegisterAction: Hashable, Sendable {
     case read(UInt32)
     case write(UInt32)
@@ -16,7 +16,7 @@ package enum RegisterAction: Hashable, Sendable {
         }
     }
 
-    /// What it has written, if anything.
+    /// The value written, if any.
     var written: UInt32? {
         switch self {
         case .read: nil
@@ -25,7 +25,7 @@ package enum RegisterAction: Hashable, Sendable {
         }
     }
 
-    /// What it has seen, if anything.
+    /// The value read, if any.
     var seen: UInt32? {
         switch self {
         case .read(let value), .swap(_, _, let value): value
@@ -71,7 +71,7 @@ struct Registers: Equatable {
     var bytes: [UInt8] {
         var bytes: [UInt8] = []
         for value in values { bytes.appendLittleEndian(value) }
-        // So that it takes several messages.
+        // Padding, so that the snapshot takes several messages.
         return bytes + [UInt8](repeating: 7, count: 400)
     }
 
@@ -81,14 +81,14 @@ struct Registers: Equatable {
     }
 }
 
-/// What clients have asked, and when they had which answer.
+/// The clients' operations, with their answers and times.
 package struct RegisterHistory: Sendable {
     package struct Operation: Sendable {
         var register: Int
         var call: Int
         /// Nil: nobody knows whether it has happened.
         var end: Int?
-        /// Where the end isn't known a swap is taken for done.
+        /// A swap whose end is unknown counts as done.
         var action: RegisterAction
     }
 
@@ -109,13 +109,13 @@ package struct RegisterHistory: Sendable {
         operations[operation].action = action
     }
 
-    /// It is known not to have happened.
+    /// Marks an operation as known not to have happened.
     mutating func cancel(_ operation: Int) { operations[operation].action = .read(0) }
 
     package var answered: Int { operations.count { $0.end != nil } }
 
-    /// Each value is written once. So of what nobody knows to have happened, it did if somebody has seen its value,
-    /// and before that; what nobody has seen makes no difference.
+    /// Each value is written once. So an operation of unknown outcome has happened if a client saw its value, and before that
+    /// read; a value that no client saw makes no difference.
     package var violation: String? {
         var ends = operations.map(\.end)
         var seenBy: [UInt32: Int] = [:]

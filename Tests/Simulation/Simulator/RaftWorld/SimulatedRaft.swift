@@ -1,7 +1,7 @@
 import Primitives
 import ReplicatedState
 
-/// One replica: a core, its log on a simulated disk, and the registers on which requests run.
+/// A simulated replica: a core, its log on a simulated disk, and the registers on which requests run.
 final class SimulatedRaft {
     enum Output {
         case send(to: Int, RaftMessage)
@@ -19,22 +19,22 @@ final class SimulatedRaft {
     /// Nil while the process is away, or reads its log.
     private(set) var core: RaftCore?
     private var storage: RaftStorage
-    /// As far as entries are committed here.
+    /// The state after the entries that are committed here.
     private(set) var registers = Registers()
     private(set) var applied: UInt64 = 0
-    /// With all of the log, while this replica leads.
+    /// The state after the whole log, while this replica leads.
     private var tip: Registers?
     private var installing: RaftSnapshot?
     private(set) var isRunning = false
     var isClosing = false
-    /// Begins with each start and each end.
+    /// Increases with each start and each end.
     private(set) var incarnation: UInt64 = 0
     var pausedUntil = MonotonicTime(nanoseconds: 0)
     var wakesAt: MonotonicTime?
     var isDiskBusy = false
-    /// The process ends before its next effect but so many.
+    /// The number of effects left before the process crashes.
     var effectsLeft: Int?
-    /// What its end is like, and for how long.
+    /// The next crash: its power failure, if any, and its downtime.
     var crash: (power: UInt64?, down: UInt64) = (nil, 100)
     private let members: RaftMembership?
     private var isSaveWanted = false
@@ -83,7 +83,7 @@ final class SimulatedRaft {
         carryOut(effects, at: now)
     }
 
-    /// Whatever it was doing ends here.
+    /// Ends the process, and drops its pending work.
     func end(random: inout SeededRandom) {
         guard isRunning else { return }
         isRunning = false
@@ -100,7 +100,7 @@ final class SimulatedRaft {
         return true
     }
 
-    /// It was to end at an effect, and has come there.
+    /// Whether the process has reached the effect at which it is to crash.
     var isOver: Bool { effectsLeft == 0 }
 
     // MARK: Turns

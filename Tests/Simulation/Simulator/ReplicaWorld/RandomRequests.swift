@@ -1,12 +1,12 @@
 import Primitives
 
-/// Requests of every type, at random, on a few keys that the types share, so that replicas often meet.
+/// Requests of every type, at random, on a few keys that the types share, so that replicas often conflict.
 struct RandomRequests {
     private var random: SeededRandom
 
     init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-    /// One or several for one turn, some of them in a transaction.
+    /// The requests of one turn, some of them in a transaction.
     mutating func batch() -> [[String]] {
         switch below(12) {
         case 0: return [["MULTI"]] + (0...below(3)).map { _ in one() } + [["EXEC"]]

@@ -1,12 +1,12 @@
 import ReplicatedState
 
-/// What is known of the clients' changes that one can tell right from wrong.
+/// A record of those changes by clients whose results can be verified.
 ///
 /// `ledger` is a set of unique elements, each of which stands for an amount, and `total` a counter: one
 /// transaction adds the element and its amount. So wherever a replica stands, its total is the sum over its
 /// ledger. `bag` is a set of unique elements, each added once, and removed permanently.
 package struct ReplicaLedger {
-    /// Elements that a replica has said to be there, whose word holds through a crash; by replica.
+    /// By replica: the elements that it has acknowledged, if its acknowledgements survive a crash.
     var acknowledged: [Set<String>]
     /// Elements of the bag that a replica has said to have removed.
     var removed: [Set<String>]
@@ -30,7 +30,7 @@ package struct ReplicaLedger {
         ]
     }
 
-    /// What a replica shows.
+    /// A replica's data as its clients see it.
     struct View {
         var ledger: Set<String> = []
         var total = 0
@@ -56,7 +56,7 @@ package struct ReplicaLedger {
         }
     }
 
-    /// What is wrong with what replica `index` shows, `view`, since it is to hold what it has said.
+    /// The error in replica `index`'s view, if any, given that it must hold everything that it acknowledged.
     func mistake(_ view: View, of index: Int) -> String? {
         if let mistake = view.mistake { return mistake }
         if let lost = acknowledged[index].subtracting(view.ledger).min() {
@@ -72,7 +72,7 @@ package struct ReplicaLedger {
     }
 }
 
-/// One connection's requests that aren't answered yet, and the answers as they come.
+/// A connection's unanswered requests, and the answers as they arrive.
 struct ReplicaClient {
     enum Request: Hashable {
         case any
@@ -120,7 +120,7 @@ struct ReplicaClient {
         }
     }
 
-    /// Where the RESP2 reply ends that begins at `start`; beyond the input where it isn't whole; nil: it is none.
+    /// The end of the RESP2 reply at `start`; beyond the input if it is incomplete; nil if it is malformed.
     private static func end(of input: [UInt8], from start: Int) -> Int? {
         guard start < input.count else { return input.count + 1 }
         guard let line = input[start...].firstIndex(of: UInt8(ascii: "\n")) else { return input.count + 1 }

@@ -1,7 +1,7 @@
 import Primitives
 
 extension ReplicaScenario {
-    /// - Parameter length: so many steps.
+    /// - Parameter length: the number of steps.
     package init(seed: UInt64, length: Int = 150) {
         var maker = Maker(SeededRandom(seed: seed))
         self = maker.scenario(seed, length)
@@ -95,8 +95,8 @@ extension ReplicaScenario {
             }
         }
 
-        /// It is forgotten where all that is known of the others is in order: a newcomer whose clock is behind,
-        /// or one whose disk forgets, may be taken for one of long ago, and refused.
+        /// Removes a replica. The others forget it only in scenarios without clock faults, weak disks and joins: a newcomer whose
+        /// clock is behind, or whose disk loses data, may be mistaken for a long-gone replica, and refused.
         private mutating func leave(_ index: Int) {
             steps.append(.at(time, .leave(index)))
             guard !has.contains(.clocks), !has.contains(.weak), !has.contains(.join) else { return }
@@ -111,7 +111,7 @@ extension ReplicaScenario {
             steps.append(.at(time, .crash(some(), after: after, power: power, down: down)))
         }
 
-        /// Of one way, of one replica, or of two halves; now and then for ten minutes and more.
+        /// Blocks one direction, one replica, or two halves; sometimes for ten minutes or more.
         private mutating func partition() {
             let isLong = has.contains(.long) && below(8) == 0
             let duration = isLong ? 600_000 + below(300_000) : below(20_000)
@@ -163,7 +163,7 @@ extension ReplicaScenario {
         static let timeouts = Faults(rawValue: 1 << 10)
         static let later = Faults(rawValue: 1 << 11)
         static let weak = Faults(rawValue: 1 << 12)
-        /// Of four scenarios one has each of these.
+        /// Each of these faults occurs in one scenario of four.
         static let far = Faults(rawValue: 3 << 13)
         static let leave = Faults(rawValue: 3 << 15)
         static let join = Faults(rawValue: 3 << 17)

@@ -1,9 +1,9 @@
 import Primitives
 
-/// What several replicas' clients do, and what befalls replicas, disks, clocks and network, each at its time.
+/// A timed sequence of client requests, and of faults in replicas, disks, clocks and network.
 ///
 /// A seed makes a scenario, with some kinds of faults and without others (swarm testing, Groce et al. 2012).
-/// Whatever is left to chance in a step is in the step, so that a scenario with fewer steps goes the same
+/// Each step contains its own random choices, so that a scenario with fewer steps goes the same
 /// way as far as it can.
 package struct ReplicaScenario: CustomStringConvertible, Sendable {
     package enum Fsync: String, Sendable { case always, interval, none }
@@ -18,7 +18,7 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         package var ahead: Int64
         /// Each start is another instance, as of a program that is started again.
         package var isReplaced: Bool
-        /// It also sends what only a later version understands.
+        /// The replica also sends messages that only a later version understands.
         package var isLater: Bool
 
         package init(
@@ -46,14 +46,14 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         case ledger(Int, UInt64)
         /// A new element that is removed at most once.
         case add(Int, UInt64)
-        /// Removes one of those, whether the replica has seen it or not.
+        /// Removes an element of `add`, whether the replica has seen it or not.
         case remove(Int, UInt64)
         /// A client closes its connection.
         case hangUp(Int)
-        /// The process ends after so many effects and operations of its disk, and is started again; `power`:
-        /// and the disk loses what wasn't synced, as this number decides.
+        /// The process ends after `after` effects and disk operations, and restarts. With `power` the disk also loses unsynced
+        /// data, as that number decides.
         case crash(Int, after: Int, power: UInt64?, down: UInt64)
-        /// It ends in order.
+        /// The replica shuts down cleanly.
         case stop(Int, down: UInt64)
         case pause(Int, milliseconds: UInt64)
         /// Nothing gets from one to another; the other way isn't touched.
@@ -67,7 +67,7 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         case failSync(Int)
         /// The replica ends, and never comes back.
         case leave(Int)
-        /// A client says so of the first replica to the second.
+        /// A client tells replica `by` that the first replica won't come back.
         case forget(Int, by: Int)
     }
 
@@ -86,11 +86,11 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
     /// Decides how long messages take, and which are lost.
     package var seed: UInt64
     package var machines: [Machine]
-    /// Of a thousand messages.
+    /// Per thousand messages.
     package var lost: UInt64
     package var doubled: UInt64
     package var late: UInt64
-    /// Two who can't reach each other notice after so many milliseconds; 0: never.
+    /// Milliseconds until two replicas notice that they can't reach each other; 0: never.
     package var timeout: UInt64
     /// When all faults end.
     package var milliseconds: UInt64
@@ -110,7 +110,7 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         self.steps = steps
     }
 
-    /// As Swift, to be kept as a named scenario.
+    /// Swift code, to be kept as a named scenario.
     package var description: String {
         """
         ReplicaScenario(
@@ -124,7 +124,7 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
     }
 
     package struct Outcome: Equatable, Sendable {
-        /// What was wrong first; nil: nothing.
+        /// The first violation; nil if there was none.
         package var violation: String?
         package var hash: UInt64
         package var simulated: MonotonicTime.Duration
@@ -137,7 +137,7 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         ReplicaWorld(self, defect).run()
     }
 
-    /// The same scenario with the steps alone that its failure needs.
+    /// The scenario, reduced to the steps that its failure needs.
     package func shrunk(_ defect: SimulatedDefect? = nil, runs: Int = 400) -> ReplicaScenario {
         guard let first = run(defect).violation else { return self }
         var small = self
@@ -150,6 +150,6 @@ package struct ReplicaScenario: CustomStringConvertible, Sendable {
         return small
     }
 
-    /// What kind of violation it is: its words up to the first colon.
+    /// A violation's kind: its text up to the first colon.
     private static func kind(_ violation: String) -> Substring { violation.prefix { $0 != ":" } }
 }

@@ -1,6 +1,6 @@
 import ReplicatedState
 
-// What must be so after every event, and at the end.
+// The invariants that are checked after every event, and at the end.
 
 extension ReplicaWorld {
     func violate(_ what: String) {
@@ -68,7 +68,7 @@ extension ReplicaWorld {
         inspect(machine)
     }
 
-    /// What clients see is what the store has for them, and nothing of what was said is otherwise.
+    /// Checks that clients see the store's contents, and that these contradict no earlier answer.
     func inspect(_ machine: SimulatedMachine) {
         let shown = machine.replica.shown
         var copy = StateServer(
@@ -82,7 +82,7 @@ extension ReplicaWorld {
 
     // MARK: The end
 
-    /// Where a replica runs when the faults end, nothing of it is lost any more.
+    /// A replica that runs when the faults end must lose no data afterwards.
     func noteSurvivors(_ machine: SimulatedMachine) {
         guard machine.isReady, !machine.isDiskSuspect, machine.stop == nil else { return }
         survivors.formUnion(ReplicaLedger.View(machine.replica.shown).ledger)
@@ -95,8 +95,8 @@ extension ReplicaWorld {
             return false
         }
         let version = first.replica.version
-        // What ended is forgotten, once everybody is there who knows of it; where one left, and nobody has said
-        // so, some may have forgotten an epoch of which others wait to hear from it.
+        // Ended epochs are forgotten once all replicas that know them are present. If a replica left and no client said so, some
+        // may have forgotten an epoch about which others still wait to hear from it.
         let isKnown = machines.allSatisfy { !$0.hasLeft || $0.isForgotten }
         if isKnown, version.entries.count > present.count { return false }
         let areVersionsEqual = present.allSatisfy { machine in
@@ -109,7 +109,7 @@ extension ReplicaWorld {
         return present.allSatisfy { $0.replica.keyspaceDigest == digest && $0.replica.stateHash == hash }
     }
 
-    /// But for what one of them has forgotten.
+    /// Compares two versions, ignoring the entries that one of them has forgotten.
     private func isSame(_ one: VersionVector, _ other: VersionVector) -> Bool {
         let running = Set(present.map(\.replica.name))
         return (one.entries + other.entries).allSatisfy { entry in
@@ -119,7 +119,7 @@ extension ReplicaWorld {
         }
     }
 
-    /// Why they aren't equal.
+    /// Why the replicas aren't equal.
     var unequal: String {
         present.map { machine in
             let version = machine.replica.version.entries.map { "\($0.replica):\($0.counter)" }

@@ -119,7 +119,7 @@ extension ReplicaWorld {
         guard machines[index].isReady, machines[index].stop == nil else { return }
         machines[index].stop = down
         touch(index) { $0.close() }
-        // A full disk keeps it from closing, and nobody waits indefinitely.
+        // A full disk keeps the replica from closing, and nobody waits indefinitely.
         queue.add(.kill(index, life: machines[index].life), at: after(5_000))
     }
 

@@ -15,7 +15,7 @@ extension ReplicaWorld {
         network.delay(&routes[from * machines.count + to])
     }
 
-    /// Both have to be there, and to reach each other; else it is tried again.
+    /// Both replicas must run and reach each other; otherwise the attempt is repeated.
     func connect(_ one: Int, _ other: Int) {
         guard machines[one].isRunning, machines[other].isRunning,
             defect != .lonely || machines[one].starts < 2
@@ -108,7 +108,7 @@ extension ReplicaWorld {
         touch(to) { $0.receive(bytes, from: name) }
     }
 
-    /// A kind of message, or of gossip, or a version of it, or more fields, that nobody knows yet.
+    /// A message of a later version: with an unknown kind, gossip kind or gossip version, or with more fields.
     private func ofLaterVersion(_ bytes: [UInt8]) -> [UInt8] {
         switch laterRandom.next() % 4 {
         case 0: [UInt8(3 + laterRandom.next() % 250)] + laterRandom.bytes(20)
@@ -127,7 +127,7 @@ extension ReplicaWorld {
     }
 }
 
-/// Which change each dot is that was ever sent.
+/// Records the change of every dot that was ever sent.
 struct ReplicaDots {
     private var changes: [ReplicaID: [UInt64]] = [:]
     private var known: Set<UInt64> = []

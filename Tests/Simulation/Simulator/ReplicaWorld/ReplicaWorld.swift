@@ -28,7 +28,7 @@ package final class ReplicaWorld {
         case connect(Int, Int)
         case up(Int, Int, session: UInt64, life: UInt64)
         case down(Int, Int, session: UInt64)
-        /// Two that can't reach each other notice.
+        /// Two replicas notice that they can't reach each other.
         case timeout(Int, Int, session: UInt64)
         case open(SimulatedNetwork.Route)
         case free(Int)
@@ -64,12 +64,12 @@ package final class ReplicaWorld {
     var now = MonotonicTime(nanoseconds: 1_000_000_000)
     var queue = EventQueue<Event>()
     var network = SimulatedNetwork()
-    /// One for each route, so that a message more or less on one doesn't change the others.
+    /// A generator for each route, so that a message more or less on one doesn't change the others.
     var routes: [SeededRandom]
     var blockedUntil: [SimulatedNetwork.Route: MonotonicTime] = [:]
     var fullUntil: [MonotonicTime]
     var sessions: UInt64 = 0
-    /// The newest of each pair.
+    /// The newest session of each pair.
     var pairs: [UInt64]
     var ledger: ReplicaLedger
     var dots = ReplicaDots()
@@ -80,7 +80,7 @@ package final class ReplicaWorld {
     /// The latest that any wall clock has shown.
     var latestWall = WallTime(milliseconds: 0)
     var laterRandom: SeededRandom
-    /// Under which replicas have served.
+    /// The epochs under which replicas have served.
     var epochs: Set<ReplicaID> = []
     /// Elements of the ledger that running replicas had when the faults ended.
     var survivors: Set<String> = []
@@ -156,7 +156,7 @@ package final class ReplicaWorld {
         case .step(let index): perform(scenario.steps[index].step)
         case .start(let index): start(index)
         case .wake(let index, let life):
-            // One that was overtaken by an earlier one is for nobody.
+            // Ignores a wake-up that an earlier one has replaced.
             guard machines[index].life == life, machines[index].wakesAt == time else { return }
             machines[index].wakesAt = nil
             touch(index) { $0.wake() }
@@ -176,7 +176,7 @@ package final class ReplicaWorld {
         }
     }
 
-    /// Whose pause holds it up.
+    /// The machine whose pause delays this event.
     private func subject(_ event: Event) -> SimulatedMachine? {
         switch event {
         case .wake(let index, _), .disk(let index, _), .message(_, let index, _, _),
@@ -195,7 +195,7 @@ package final class ReplicaWorld {
 
     // MARK: Turns
 
-    /// Something happens at a machine whose process runs, and everything that follows at once.
+    /// Runs an action at a machine whose process runs, and handles all its immediate effects.
     func touch(_ index: Int, _ action: (SimulatedReplica) -> Void) {
         let machine = machines[index]
         guard machine.isRunning else { return }
@@ -212,7 +212,7 @@ package final class ReplicaWorld {
         schedule(machine)
     }
 
-    /// Its disk works, and its deadline comes.
+    /// Schedules the machine's next disk operation and its next deadline.
     private func schedule(_ machine: SimulatedMachine) {
         if !machine.isDiskBusy, !machine.replica.isDiskIdle {
             machine.isDiskBusy = true
@@ -227,7 +227,7 @@ package final class ReplicaWorld {
         queue.add(.wake(machine.index, life: machine.life), at: time)
     }
 
-    /// As an SSD takes it, about.
+    /// Roughly the time that an SSD takes.
     private static func duration(of operation: DiskOperation?) -> MonotonicTime.Duration {
         switch operation {
         case nil: MonotonicTime.Duration(nanoseconds: 1_000)

@@ -1,6 +1,6 @@
 import ReplicatedState
 
-/// A fault on purpose, in the shell around the core or in the core, for the tests that must notice it.
+/// A deliberate bug, in the shell around the core or in the core, for the tests that must notice it.
 package enum SimulatedDefect: Hashable, Sendable {
     /// Answers leave before their changes are on the disk.
     case answersEarly
@@ -14,7 +14,7 @@ package enum SimulatedDefect: Hashable, Sendable {
     case alteredDelta
     /// A replica that was started again is told of no other.
     case lonely
-    /// Nothing happens by time alone.
+    /// Timers never fire.
     case noTimers
     case core(ReplicatedStore.Mutant)
 }

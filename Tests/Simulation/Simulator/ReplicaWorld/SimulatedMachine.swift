@@ -9,31 +9,31 @@ final class SimulatedMachine {
     var clock: SimulatedClock
     var isRunning = false
     var hasLeft = false
-    /// Another has acknowledged that it won't come back.
+    /// Another replica has acknowledged that this one won't come back.
     var isForgotten = false
-    /// Begins with each start, and with each end.
+    /// Increases with each start and each end.
     var life: UInt64 = 0
     /// How often it was started.
     var starts: UInt64 = 0
-    /// It has served in this life.
+    /// Whether the replica has served since its last start.
     var hasServed = false
     /// Until then nothing happens there.
     var pausedUntil = MonotonicTime(nanoseconds: 0)
-    /// What its end will be like, where one is due.
+    /// The pending crash, if any: its power failure and its downtime.
     var crash: (power: UInt64?, down: UInt64)?
-    /// When it is started again, after it has closed in order.
+    /// The delay of the restart after a clean shutdown.
     var stop: UInt64?
-    /// Something has befallen the disk in this life, so that the process may end by itself.
+    /// The disk has had a fault since the last start, so the process may end by itself.
     var isDiskSuspect = false
     var wakesAt: MonotonicTime?
     var isDiskBusy = false
     var clients: [ReplicaClient] = []
     /// The session to each other machine, by the other's index; 0: none.
     var sessions: [UInt64]
-    /// What the others are called here.
+    /// The instance ids by which this machine knows the others.
     var names: [InstanceID?]
 
-    // What was seen last.
+    // The values seen at the last check.
     var changes: UInt64 = 0
     var version = VersionVector()
     var stateHash: UInt64?
@@ -59,6 +59,6 @@ final class SimulatedMachine {
     }
 
     var isReady: Bool { isRunning && replica.isReady && !replica.isDead }
-    /// What it acknowledges is there after any crash.
+    /// Whether acknowledged writes survive any crash.
     var keepsWord: Bool { setting.fsync == .always }
 }

@@ -1,12 +1,12 @@
 import Primitives
 import ReplicatedState
 
-/// Says one thing at a time to its replica.
+/// A client that sends its replica one request at a time.
 struct CommandClient {
     enum Doing: Equatable {
         case read(Int)
         case write(Int, UInt32)
-        /// It watches the register, and has seen nothing yet.
+        /// The client watches the register, and has seen nothing yet.
         case watch(Int)
         case swap(Int, from: UInt32, to: UInt32)
         case count(past: Int)
@@ -17,7 +17,7 @@ struct CommandClient {
     let replica: Int
     var connection: ClientID?
     var waiting: Doing?
-    /// In the registers' history.
+    /// The current operation's index in the registers' history.
     var operation = 0
     var turn = 0
     /// Answers since the faults ended.
@@ -26,7 +26,7 @@ struct CommandClient {
     init(replica: Int) { self.replica = replica }
 }
 
-/// What clients were told.
+/// The answers that clients have received.
 struct CommandRecord {
     var registers = RegisterHistory()
     var lastValue: UInt32 = 0
@@ -143,7 +143,7 @@ extension StrongWorld {
         queue.add(.client(index), at: after(clientRandom.next() % 100))
     }
 
-    /// Nobody knows whether what it has asked for has happened.
+    /// Drops a client's connection; the outcome of its pending request is unknown.
     private func lose(_ index: Int) {
         clients[index].connection = nil
         guard let doing = clients[index].waiting else { return }
@@ -167,14 +167,14 @@ extension StrongWorld {
         if let connection { touch(clients[index].replica) { $0.hangUp(connection, at: $1) } }
     }
 
-    /// What is in the list in the end; the counter goes into the record.
+    /// The list's final contents; the counter goes into the record.
     func list() -> [Int] {
         let answer = ask(0, [["GET", "count"], ["LRANGE", "list", "0", "-1"]])
         record.counter = Int(answer?[0].text ?? "0") ?? 0
         return answer?[1].parts.compactMap { $0.text.flatMap { Int($0) } } ?? []
     }
 
-    /// What a replica answers a new client; nil: nothing, while so much happens.
+    /// A replica's answers to a new client; nil if they don't come within `events` events.
     func ask(_ index: Int, _ requests: [[String]], events: Int = 2_000) -> [SimpleReply]? {
         guard let connection = replicas[index].connect(at: now) else { return nil }
         touch(index) { $0.send(requests, from: connection, at: $1) }
@@ -207,7 +207,7 @@ struct SimpleReply {
     var parts: [SimpleReply] = []
     var isNull = false
 
-    /// Nil: not all of them are there yet.
+    /// Nil until all `count` replies have arrived.
     static func all(_ bytes: [UInt8], count: Int) -> [SimpleReply]? {
         var offset = 0
         var replies: [SimpleReply] = []

@@ -1,7 +1,7 @@
 import Primitives
 import ReplicatedState
 
-/// One replica of a strong state on a simulated disk, with clients that speak RESP.
+/// A replica of a strong state on a simulated disk, with clients that speak RESP.
 final class SimulatedStrong {
     let index: Int
     let settings: StrongReplica.Settings
@@ -10,23 +10,23 @@ final class SimulatedStrong {
     private(set) var queue = SimulatedDiskQueue()
     /// Nil while the process is away.
     private var replica: StrongReplica?
-    /// Begins with each start and each end.
+    /// Increases with each start and each end.
     private(set) var incarnation = 0
     private(set) var failure: String?
     private(set) var replies: [ClientID: [UInt8]] = [:]
     private(set) var closed: Set<ClientID> = []
     var outbox: [(to: InstanceID, message: [UInt8])] = []
-    /// The process ends before its next effect but so many.
+    /// The number of effects left before the process crashes.
     var effectsLeft: Int?
     var pausedUntil = MonotonicTime(nanoseconds: 0)
-    /// A command runs: until then nothing is heard or done but what the replica has left to be said.
+    /// A command runs until this time. Meanwhile the replica handles nothing, and only its prepared heartbeats are sent.
     var worksUntil = MonotonicTime(nanoseconds: 0)
     var worksSince = MonotonicTime(nanoseconds: 0)
     private var pulse: GroupKeepalive?
     var wakesAt: MonotonicTime?
     var isDiskBusy = false
     private(set) var leaderships = 0
-    /// What a person at its terminal reads, and `mesh status` shows.
+    /// The notices for the user's terminal, and the trouble that `mesh status` shows.
     private(set) var told: [String] = []
     private(set) var trouble: GroupTrouble?
     var log: ((String) -> Void)?
@@ -89,7 +89,7 @@ final class SimulatedStrong {
 
     var isOver: Bool { effectsLeft == 0 }
 
-    /// What another thread says while a command runs.
+    /// Sends the heartbeats that another thread sends while a command runs.
     func beat(at time: MonotonicTime) {
         guard isRunning, let pulse else { return }
         let since = clock.now(at: worksSince).monotonic
@@ -127,7 +127,7 @@ final class SimulatedStrong {
 
     func forgetReplies(_ client: ClientID) { replies[client] = nil }
 
-    /// What the sidecar's loop does with each thing that happens.
+    /// Handles one input, as the sidecar's loop does.
     func turn(
         at time: MonotonicTime, _ input: (inout StrongReplica, Now, inout [StrongReplica.Effect]) -> Void
     ) {

@@ -1,17 +1,17 @@
 import Primitives
 
-/// One run of a `StrongWorld`: its seed decides about messages and clients, its steps are the faults.
+/// A run of a `StrongWorld`: its seed decides about messages and clients, its steps are the faults.
 package struct StrongScenario: Sendable {
     package enum Step: Hashable, Sendable {
-        /// The process ends after so many effects more, with the power or without, and is started again.
+        /// The process ends after `effects` more effects, with or without a power failure, and restarts.
         case crash(Int, effects: Int, power: UInt64?, down: UInt64)
         case pause(Int, milliseconds: UInt64)
-        /// A command takes so long there.
+        /// A command keeps the replica busy for this duration.
         case work(Int, milliseconds: UInt64)
         case workLeader(milliseconds: UInt64)
-        /// Its sessions carry nothing; those that last too long break.
+        /// The replica's sessions carry nothing, and break if that lasts too long.
         case isolate(Int, milliseconds: UInt64)
-        /// The one that leads by then.
+        /// Affects the replica that leads at that time.
         case isolateLeader(milliseconds: UInt64)
         case crashLeader(effects: Int, down: UInt64)
         case stepClock(Int, milliseconds: Int64)
@@ -24,7 +24,7 @@ package struct StrongScenario: Sendable {
 
     package var seed: UInt64
     package var replicas: Int
-    /// The last one holds no state.
+    /// The last replica holds no state.
     package var hasWitness: Bool
     package var milliseconds: UInt64
     package var steps: [Timed]
@@ -66,10 +66,10 @@ package struct StrongScenario: Sendable {
         hasWitness = replicas == 3 && seed % 4 == 0
     }
 
-    /// - Parameter log: is given what the replicas say of themselves.
+    /// - Parameter log: receives the replicas' log lines.
     package func run(log: ((String) -> Void)? = nil) -> Outcome { StrongWorld(self, log: log).run() }
 
-    /// The steps that a failure needs.
+    /// The scenario, reduced to the steps that its failure needs.
     package func shrunk(runs: Int = 200) -> StrongScenario {
         var small = self
         small.steps = Shrinker.minimal(steps, runsMaximum: runs) { steps in

@@ -47,9 +47,9 @@ package final class StrongWorld {
     var counts = Counts()
     private(set) var violation: String?
     var isQuiet = false
-    /// What a session carries; nil: as much as there is.
+    /// A session's bandwidth; nil: unlimited.
     var bytesPerMillisecond: Int?
-    /// What all sessions have been given.
+    /// The bytes sent on all sessions.
     var bytesCarried = 0
     /// Replicas of the first release, as the others know them.
     var oldReplicas: Set<Int> = []
@@ -159,7 +159,7 @@ package final class StrongWorld {
         }
     }
 
-    /// Something happens at a replica, and everything that follows at once.
+    /// Runs an action at a replica, and handles all its immediate effects.
     func touch(_ index: Int, _ action: (SimulatedStrong, MonotonicTime) -> Void) {
         let replica = replicas[index]
         action(replica, now)
@@ -240,7 +240,7 @@ package final class StrongWorld {
         }
     }
 
-    /// Its hello says nothing of pieces.
+    /// A message as the first release sends it: its hello doesn't mention pieces.
     private static func inFirstRelease(_ message: [UInt8]) -> [UInt8] {
         guard message[0] == 3 else { return message }
         // Without the events that it publishes, of which there are none.
