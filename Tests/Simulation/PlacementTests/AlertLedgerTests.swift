@@ -16,7 +16,7 @@ struct AlertLedgerTests {
         var sent: [String] = []
         var now = JournalTests.begin
 
-        /// Hosts that hear each other act for a while; the others are lost to them.
+        /// Runs the hosts of one partition for a while; they consider the others lost.
         mutating func run(
             _ part: [String], _ troubles: [Trouble] = [], reaching: Set<String> = ["a", "b", "c"]
         ) {

@@ -1,4 +1,4 @@
-// Many hosts, of which one after the other is reset, and takes a while to find the others again.
+// Many hosts are reset one after another, and each takes a while to find the others again.
 
 import Identity
 import Placement
@@ -52,7 +52,7 @@ struct HostResetTests {
             surplus = max(surplus, world.hosts.map(\.programs.count).reduce(0, +) - 72)
         }
         #expect(world.shortcomings.isEmpty, "\(world.shortcomings.prefix(5))")
-        // What ran on them began elsewhere, and next to nothing besides.
+        // The reset hosts' instances started elsewhere, and almost nothing else did.
         #expect(
             surplus <= 2 && world.tally.starts <= 72 + lost + 2, "\(surplus), \(world.tally.starts), \(lost)")
     }
@@ -66,7 +66,7 @@ struct HostResetTests {
         #expect(world.hosts[1].programs.isEmpty)
         world.run(for: .seconds(6))
         #expect(world.hosts[1].programs.count == 7)
-        // The one that ran before keeps what both have, however late they hear each other.
+        // The host that ran earlier keeps the instances that both have, however late they hear each other.
         let starts = world.tally.starts
         world.restart(2, begun: 2_000_000, deaf: .seconds(20))
         world.run(for: .seconds(30))

@@ -4,7 +4,7 @@ import SeededInput
 import Testing
 
 @Suite struct HostStatusMutationTests {
-    /// Whatever is read is written as what reads the same.
+    /// A parsed value survives encoding and parsing again.
     private static let property: Mutations.Property = (
         "host-sheet",
         { bytes in

@@ -1,4 +1,4 @@
-// A host's host status comes from other hosts, of other versions too.
+// Host statuses come from other hosts, of other versions too.
 
 import Identity
 import Placement

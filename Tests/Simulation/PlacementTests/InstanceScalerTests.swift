@@ -1,4 +1,4 @@
-// How many instances there are by their work: what Kubernetes' rule says, and what several hosts make of it.
+// Scaling by load: the instance count by Kubernetes' rule, and the outcome on several hosts.
 
 import Identity
 import Placement
@@ -29,7 +29,7 @@ struct InstanceScalerTests {
         InstanceScaler.Usage(processors: processors, memory: 0)
     }
 
-    /// What it says so many seconds after it has begun.
+    /// The scaler's instance count, `seconds` after its start.
     private func count(
         _ usages: [InstanceScaler.Usage?], _ range: InstanceRange, after seconds: UInt64 = 15
     ) -> UInt64 {
@@ -65,7 +65,7 @@ struct InstanceScalerTests {
     @Test("one that has no figure yet makes no change larger")
     func unknown() throws {
         let range = try Self.range("least=1", "most=10", "processor=70%", "down=0s")
-        // Three times too much, and two that have just begun: 1,050 for 350 each are three.
+        // Triple load, and two instances that have just started: 1,050 at 350 each needs three.
         #expect(count([usage(1_050), nil, nil], range) == 3)
         #expect(count([usage(1_400), nil, nil], range) == 4)
         #expect(count([usage(100), nil], range) == 2)

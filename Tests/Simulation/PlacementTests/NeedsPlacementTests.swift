@@ -1,4 +1,4 @@
-// What a workload needs of others holds for its first start, and not for taking a lost instance's place.
+// A workload's needs apply to its first start, and not to the replacement of a lost instance.
 
 import Identity
 import Placement
@@ -43,7 +43,7 @@ struct NeedsPlacementTests {
             world.crash(1)
             world.run(for: .milliseconds(3_800))
             #expect(pages(world) == 2, "seed \(seed)")
-            // Another host's end, or its drain, needs it no more than that.
+            // Replacing the instances of another lost or drained host doesn't need the database either.
             world.hosts[2].facts.duty = .drained
             world.run(for: .seconds(4))
             #expect(pages(world) == 2 && world.hosts[0].programs.count == 2, "seed \(seed)")

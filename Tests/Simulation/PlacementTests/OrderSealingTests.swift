@@ -6,7 +6,7 @@ import SidecarProtocol
 import Testing
 import Workloads
 
-/// Hosts around one store, of which each hears all.
+/// Hosts that share one store, and all hear each other.
 private struct SealedDomain {
     static let name = try! WorkloadName(namespace: "default", name: "db")
     static let key = PlacementOrder.key(of: name)
@@ -68,7 +68,7 @@ private struct SealedDomain {
         }
     }
 
-    /// With "hunter2" wherever a secret can stand.
+    /// An order with "hunter2" wherever a secret can stand.
     func order() throws -> [UInt8] {
         let secret = "hunter2"
         var spec = WorkloadSpec(
@@ -104,7 +104,7 @@ private struct SealedDomain {
         return (value, read)
     }
 
-    /// The hosts that write it again at a time.
+    /// The hosts that rewrite the order after `duration`.
     mutating func repairers(_ order: [UInt8], after duration: MonotonicTime.Duration = .seconds(0))
         -> [String]
     {

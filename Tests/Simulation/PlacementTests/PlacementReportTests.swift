@@ -1,4 +1,4 @@
-// What users of other schedulers have reported, each as a test of the product's placer.
+// Problems that users of other schedulers have reported, each as a test of the product's placer.
 
 import Identity
 import Placement

@@ -33,7 +33,7 @@ struct PlacementWorldTests {
 
     @Test("many placements in a second: no host over its reservation, the fullest at most 1.3 times the mean")
     func burst() throws {
-        // The whole of it: PlacementProbe burst 500 20 1.
+        // For the full size, run: PlacementProbe burst 500 20 1.
         let burst = try PlacementBurst(120, hosts: 12, seed: 1)
         #expect(burst.world.shortcomings.isEmpty, "\(burst.world.shortcomings.prefix(5))")
         #expect(burst.world.tally.overbooked.isEmpty)

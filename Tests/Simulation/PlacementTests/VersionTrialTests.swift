@@ -28,7 +28,7 @@ struct VersionTrialTests {
         return spec
     }
 
-    /// The fewest that served at once by the first version or the third, over some time.
+    /// The lowest number of instances that served the first or third version at once during `seconds`.
     private func fewest(_ world: inout PlacementWorld, seconds: Int) -> Int {
         var fewest = Int.max
         for _ in 0..<seconds * 20 {
@@ -76,7 +76,7 @@ struct VersionTrialTests {
         world.apply(spec, on: 1)
         let beside = fewest(&world, seconds: 30)
         #expect(beside == 1)
-        // Those where it has failed are gone: nobody is left to try it first, and it is tried no more.
+        // The hosts where the version failed are gone: none is left to try it first, so it isn't tried again.
         for index in 0..<3
         where !world.hosts[index].programs.values.contains(where: { $0.launch.version == 1 }) {
             world.crash(index)

@@ -16,7 +16,7 @@ import Workloads
         return configuration
     }
 
-    /// Each says something to the other every second, as replicas do.
+    /// Each sidecar sends the other a message every second, as replicas do.
     ///
     /// - Returns: whether both heard the other in the last second.
     private static func speak(_ world: World, _ pair: [Int], for seconds: Int) -> Bool {

@@ -80,7 +80,7 @@ import Workloads
             world.run(for: .seconds(1))
         }
         #expect(slow == 1)
-        // Who comes while it hangs needs no more than a moment longer.
+        // A caller that starts while the instance hangs is delayed only briefly.
         let late = world.launch(Self.client())
         let found = try Self.resolve(world, late)
         #expect(try #require(Self.call(world, late, found)) < .milliseconds(1_100))
@@ -105,7 +105,7 @@ import Workloads
             world.run(for: .milliseconds(200))
         }
         #expect(tools.allSatisfy { world.sidecars[$0].bytesReceived == 0 })
-        // It is ready at last, and the other one ends.
+        // The starting instances become ready at last, and the server ends.
         for tool in tools { world.open(port: Self.port, of: tool) }
         world.run(for: .seconds(3))
         world.kill(server)
@@ -179,7 +179,7 @@ import Workloads
         world.run(for: .milliseconds(100))
         #expect(try #require(Self.call(world, client, address)) < .milliseconds(50))
     }
-    /// Which instance each of so many calls went to, by its place among `instances`.
+    /// Makes `count` calls, and counts them by the callee's index in `instances`.
     private static func calls(
         _ count: Int, _ world: World, _ client: Int, _ instances: [Int], _ address: IPAddress
     ) throws -> [Int] {
@@ -214,7 +214,7 @@ import Workloads
                 == ["far west elsewhere", "old - elsewhere", "near east zone", "own east host"])
         world.kill(instances.removeLast())
         #expect(try Self.calls(10, world, client, instances, address) == [0, 0, 10])
-        // It hangs, and then nobody waits for it.
+        // The third instance hangs, and later calls don't wait for it.
         world.hung.insert(instances[2])
         _ = try #require(Self.call(world, client, address))
         let others = try Self.calls(20, world, client, instances, address)

@@ -32,7 +32,7 @@ struct MeetingWorldTests {
     func quiet() throws {
         var history = try MeetingHistory(seed: 5)
         #expect(history.heal(within: .seconds(240)) != nil)
-        // What was listened to before is kept for ten minutes, and lives for a while.
+        // Former subscriptions are kept for ten minutes, and their announcements live a while longer.
         history.world.run(for: .seconds(900))
         #expect(history.world.surplus == [] && history.world.shortcomings == [])
         let dials = history.world.dials

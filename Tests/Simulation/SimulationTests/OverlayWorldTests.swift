@@ -68,7 +68,7 @@ struct OverlayWorldTests {
         for index in 0..<5 { world.run(name, on: index * 5) }
         world.run(for: .seconds(10))
         #expect(world.misbeliefs == [])
-        // The first one is the others' seed, and yet most of them leave it.
+        // The first node is the others' seed, and yet most of them leave it.
         world.run(for: .seconds(60))
         let links = world.nodes.map(\.linkCount).sorted()
         #expect(links.first! >= 3 && links.last! <= 2 * links[links.count / 2] + 2, "\(links)")
@@ -114,7 +114,7 @@ struct OverlayWorldTests {
         for index in 0..<5 { world.run(name, on: index * 5) }
         world.run(for: .seconds(30))
         #expect(world.misbeliefs == [])
-        // What has ended doesn't come back.
+        // Ended workloads don't come back.
         for index in 0..<3 { world.end(workload: 0, on: index * 5) }
         world.run(for: .seconds(40))
         #expect(world.misbeliefs == [])

@@ -43,7 +43,7 @@ import Testing
         world.run(for: .seconds(60))
         #expect(world.sidecars[web].bytesReceived > before + 6 * 1_000_000)
         #expect(Self.closes(world, web).count == 1)
-        // What is denied says so before anybody dials.
+        // The caller's status shows the denial before any dial.
         #expect(
             world.sidecars[clients[3]].core.status.calls[0].verdicts.map(\.rule)
                 == [#"policy 1 deny[0] "client3""#])

@@ -6,7 +6,7 @@ import Simulator
 import Testing
 import Workloads
 
-/// What `records: required` refuses while records can't be kept.
+/// The flows that `records: required` refuses while records can't be kept.
 @Suite struct RecordsRequiredTests {
     private static func launch(
         _ world: World, required: Set<String>

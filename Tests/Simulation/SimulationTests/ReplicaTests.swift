@@ -84,7 +84,7 @@ import Workloads
         let first = world.launch(Self.configuration("kv"))
         let second = world.launch(Self.configuration("kv"))
         var third = world.launch(Self.configuration("kv"))
-        // Room for those that are there, and for two that aren't any more.
+        // Room for the current replicas, and for two former ones.
         world.sidecars[second].core.limitReplicas(peers: 2, known: 4)
         for _ in 0..<30 {
             world.run(for: .seconds(3))
@@ -100,7 +100,7 @@ import Workloads
         world.reset(third)
         world.run(for: Limits.announcementLife)
         #expect(world.sidecars[first].replicas == [world.sidecars[second].instance])
-        // Thirty and one that are dialled for up to seven minutes, and a line for each doubling.
+        // 31 replicas are dialled for up to seven minutes, with a log line for each doubling.
         #expect(world.sidecars[first].lineCount - before < 31 * 12)
     }
 

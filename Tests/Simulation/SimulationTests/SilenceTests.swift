@@ -6,7 +6,7 @@ import Simulator
 import Testing
 import Workloads
 
-/// Running callers whose session's path is dead, while new ones can be had.
+/// Running callers whose session's path is dead, while new sessions can be opened.
 @Suite struct SilenceTests {
     private static let port = MeetExchangeCutTests.port
 
@@ -26,7 +26,7 @@ import Workloads
                     ports: [])
             ]
             server = world.launch(web)
-            // Its first announcement has its address already.
+            // The server's first announcement has its address already.
             Pair.move(server, to: 1, in: world)
             world.run(for: .seconds(1))
             var caller = WorkloadConfiguration(workload: MeetExchangeCutTests.name("client"))
@@ -53,7 +53,7 @@ import Workloads
             world.sidecars[client].records.count { $0.event == event }
         }
 
-        /// How long the callee's program takes to get it; nil where it never does.
+        /// The time until the callee's program gets the connection; nil if it never does.
         func call(within duration: MonotonicTime.Duration) -> MonotonicTime.Duration? {
             let start = world.now.monotonic
             let opened = count(.open)

@@ -129,7 +129,7 @@ struct LeaseTests {
             case 10, 11:
                 world.order(on: index, home: "h\(other)", epoch: term.epoch + world.numbers.next() % 3)
             case 12:
-                // The other side of a cut names a new home at once, and its runners forget their last grants.
+                // The other side of a partition names a new home at once, and its runners forget their last grants.
                 world.isolate(index, for: duration)
                 world.order(on: other, home: "h\(other)", epoch: term.epoch + 1)
                 for host in 0..<count where host != index { world.killRunner(host, for: 0) }

@@ -13,7 +13,7 @@ struct LeaseWorld {
 
     struct Host {
         let name: String
-        /// The speed of its clock, in thousandths, and what that showed at the world's beginning.
+        /// The speed of the host's clock, in thousandths, and its reading at the world's start.
         var speed = 1_000
         var offset = 0
         /// Nil while its runner is dead.
@@ -39,7 +39,7 @@ struct LeaseWorld {
     var numbers: SeededNumbers
     /// In milliseconds.
     private(set) var time = 0
-    /// Until when nothing passes from one host to another.
+    /// For each pair of hosts, the time until which no message passes from the first to the second.
     var cuts: [[Int]]
     /// Whether messages are also lost, repeated and late.
     var isRough = false

@@ -30,7 +30,7 @@ struct LinearizabilityTests {
     private enum Register {
         case read(Int?)
         case write(Int)
-        /// Nil: nobody knows whether it found what it looked for.
+        /// Nil: whether the swap found its expected value is unknown.
         case swap(Int, Int, isDone: Bool?)
 
         static func step(_ state: Int?, _ action: Register) -> Int?? {

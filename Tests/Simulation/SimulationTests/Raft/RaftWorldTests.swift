@@ -24,7 +24,7 @@ struct RaftWorldTests {
         let spent = begun.duration(to: clock.now) / .seconds(1)
         print("\(Self.seeds.count) worlds of Raft in \(Int(spent)) s: \(counts)")
         guard Self.seeds.count > Seeds.few else { return }
-        // What the seeds are for has happened in them.
+        // The seeds have exercised the intended events.
         let worlds = Self.seeds.count
         #expect(
             counts.answered > 100 * worlds && counts.crashes > 2 * worlds && counts.elections > 3 * worlds)

@@ -3,12 +3,12 @@ import ReplicatedState
 import Simulator
 import Testing
 
-/// Faults on purpose, each of which the worlds have to notice.
+/// Deliberate bugs, each of which the simulated worlds must detect.
 @Suite("A zoo of faults of Raft")
 struct RaftZooTests {
     struct Exhibit: CustomTestStringConvertible, Sendable {
         let mutant: RaftMutant
-        /// Where it was found in the wild; nil: an invention.
+        /// The real system that had this bug; nil for an invented one.
         let origin: String?
         /// The first world that has noticed it.
         let world: UInt64

@@ -4,7 +4,7 @@ import ReplicatedState
 import Simulator
 import Testing
 
-/// What was written by a released version is there, and its replicas get on with one another.
+/// Data that a released version wrote is still readable, and its replicas work together.
 @Suite("The state of a released version")
 struct ReleasedStateTests {
     private static func replica(_ index: Int) throws -> SimulatedReplica {

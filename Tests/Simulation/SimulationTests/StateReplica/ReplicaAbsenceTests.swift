@@ -3,7 +3,7 @@ import ReplicatedState
 import Simulator
 import Testing
 
-/// What replicas keep for those that aren't there, and what those find when they are back.
+/// The data that replicas keep for absent peers, and the state that those find on their return.
 @Suite("Replicas that are away")
 struct ReplicaAbsenceTests {
     private static let text = String(repeating: "x", count: 100)
@@ -20,7 +20,7 @@ struct ReplicaAbsenceTests {
         for one in replicas { for other in replicas where one !== other { one.meet(other.id) } }
     }
 
-    /// The last one can't be reached any more.
+    /// Disconnects the last replica, and returns the others.
     private func part(_ replicas: [SimulatedReplica]) -> [SimulatedReplica] {
         let rest = Array(replicas.dropLast())
         for replica in rest {
@@ -107,7 +107,7 @@ struct ReplicaAbsenceTests {
         setAndDelete(rest[0], 200)
         rest.carryMessages(seconds: 3)
         #expect(rest.allSatisfy { $0.logWeight <= 4_000 })
-        // It runs on, alone.
+        // The disconnected replica runs on alone.
         #expect(replicas[2].ask("INCR", "sum") == ":6\r\n")
         setAndDelete(replicas[2], 50)
         #expect(replicas[2].ask("SADD", "alone", "1") == ":1\r\n")

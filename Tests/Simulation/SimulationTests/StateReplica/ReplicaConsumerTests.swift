@@ -13,7 +13,7 @@ struct ReplicaConsumerTests {
     private static let pending = "XPENDING s g"
     private static let one = made + "a XADD s 1 f v; "
 
-    /// What is asked at the first replica afterwards.
+    /// Each table's questions are sent to the first replica after its steps.
     static let tables: [Table] = [
         // An entry that arrives below what was delivered is delivered too.
         Table(
@@ -80,7 +80,7 @@ struct ReplicaConsumerTests {
         let stage = ReplicaStage()
         var random = SeededRandom(seed: seed)
         var (added, delivered, acknowledged): (Set<Substring>, Set<Substring>, Set<Substring>) = ([], [], [])
-        // What each replica's consumer works on, and what was acknowledged when all last met.
+        // The entries that each replica's consumer works on, and those acknowledged when all last met.
         var (held, settled): ([[Substring]], Set<Substring>) = ([[], [], []], [])
         func take(_ index: Int, _ command: String) {
             let words = stage.ask(stage.replicas[index], command).split(separator: " ")

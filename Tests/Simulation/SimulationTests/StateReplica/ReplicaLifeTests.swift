@@ -304,7 +304,7 @@ struct ReplicaLifeTests {
             #expect(["retired", nil].contains(replica.standing(of: name)))
             #expect(replica.ask("GET", "k2") == "$1\r\nv\r\n")
         }
-        // Should it come all the same, nothing is taken of it.
+        // If the replica connects anyway, none of its data is accepted.
         three.part(one.id)
         three.part(two.id)
         _ = three.ask("SET", "late", "v")
@@ -358,7 +358,7 @@ struct ReplicaLifeTests {
 }
 
 extension SimulatedReplica {
-    /// As CRDT.REPLICAS names it.
+    /// The replica's name in CRDT.REPLICAS.
     fileprivate var name: String {
         let words = ask("CRDT.INFO").split(separator: "\r\n")
         return words.firstIndex(of: "crdt_replica").map { String(words[$0 + 2]) } ?? ""
@@ -392,7 +392,7 @@ extension [SimulatedReplica] {
         }
     }
 
-    /// Those that are on their way, and what follows upon them, at once.
+    /// Delivers the messages in flight, and those that they cause, without advancing time.
     func carryMessages() {
         while contains(where: { !$0.outbox.isEmpty }) {
             for replica in self {

@@ -3,15 +3,15 @@ import ReplicatedState
 import Simulator
 import Testing
 
-/// What replicas make of commands that hadn't seen each other, as their clients tell it.
+/// How replicas merge concurrent commands, as their clients see it.
 ///
 /// A table is read from left to right: `a`, `b` and `c` run commands, `wait` lets milliseconds go by, `part` and `meet`
-/// cut all links and mend them. They begin together.
+/// cut all links and mend them. The replicas begin connected.
 @Suite("Commands that hadn't seen each other")
 struct ReplicaMeetingTests {
     struct Table: CustomTestStringConvertible, Sendable {
         let steps: String
-        /// A command and its answer, on each of them.
+        /// A command and its answer, on every replica.
         let found: [(String, String)]
 
         init(_ steps: String, _ found: (String, String)...) {
@@ -23,7 +23,7 @@ struct ReplicaMeetingTests {
     }
 
     static let expiries = [
-        // What is written to a key with a time to live ends with it.
+        // Data written to a key with a time to live expires with the key.
         Table("part; a INCR k; a PEXPIRE k 1000; b INCR k; wait 2000; meet", ("EXISTS k", "0")),
         Table("part; b INCR k; a INCR k; a PEXPIRE k 1000; c INCR k; wait 9000; meet", ("EXISTS k", "0")),
         Table(
@@ -31,7 +31,7 @@ struct ReplicaMeetingTests {
         Table("a RPUSH k x; a PEXPIRE k 2500; part; b RPUSH k y; wait 2000; meet", ("EXISTS k", "0")),
         Table("part; a SADD k x; a EXPIRE k 50; b SADD k y; meet", ("SCARD k", "2"), ("TTL k", "49")),
         Table("a SET k 4 EX 50; part; a DEL k; b INCR k; meet", ("GET k", "1"), ("TTL k", "49")),
-        // A key that was written once its time had come is another one.
+        // A key that is written after its expiry is a new key.
         Table("a SET k v PX 2500; part; wait 3000; b HSET k f 1; meet", ("HGET k f", "1"), ("TTL k", "-1")),
         Table(
             "a SET k v PX 2500; part; wait 3000; b SET k w; c SADD m x; meet", ("GET k", "w"), ("TTL k", "-1")
@@ -54,7 +54,7 @@ struct ReplicaMeetingTests {
                 + "b EXPIRE s 50; wait 4000; meet", ("ZSCORE k x", "1"), ("XLEN s", "1")),
         Table("a SET k v EX 50; part; a EXPIRE k 20; b EXPIRE k 90; meet", ("TTL k", "89")),
         Table("a SET k v EX 50; part; a EXPIRE k 20; b APPEND k x; meet", ("GET k", "vx"), ("TTL k", "19")),
-        // DEL isn't undone by it.
+        // A concurrent EXPIRE doesn't undo DEL.
         Table("a SET k v EX 50; part; b EXPIRE k 90; a DEL k; meet", ("EXISTS k", "0")),
         // A later SET says how long, or permanently; an earlier one doesn't.
         Table("a SET k v; part; a SET k w EX 50; wait 5; b SET k u; meet", ("GET k", "u"), ("TTL k", "-1")),
@@ -137,7 +137,7 @@ struct ReplicaMeetingTests {
         stage.play("part; a INCR k; a PEXPIRE k 1000; b INCR k; wait 2000")
         let one = stage.replicas[0]
         let two = stage.replicas[1]
-        // It dies with the other's deltas in its log, and nothing said of them.
+        // The second replica dies with the first one's deltas in its log, before it has said anything about them.
         for effects in 0..<12 {
             one.meet(two.id)
             two.meet(one.id)
@@ -153,7 +153,7 @@ struct ReplicaMeetingTests {
     }
 }
 
-/// Three replicas that are together or apart.
+/// Three replicas that are connected or partitioned.
 final class ReplicaStage {
     let replicas = (1...3).map { number in
         let replica = SimulatedReplica(UInt8(number), group: ReplicaLifeTests.group)
@@ -175,7 +175,7 @@ final class ReplicaStage {
                 replicas.carryMessages()
             default:
                 _ = ask(replicas[words[0] == "a" ? 0 : words[0] == "b" ? 1 : 2], words[1])
-                // Those who are together hear of it at once.
+                // Connected replicas receive the change at once.
                 replicas.carryMessages()
             }
         }
@@ -185,7 +185,7 @@ final class ReplicaStage {
         for replica in replicas { replica.pass(.milliseconds(UInt64(milliseconds))) }
     }
 
-    /// The answer's words; of an error the last but two.
+    /// The answer's words. An error is returned whole, except that "equal or smaller" becomes `small`.
     func ask(_ replica: SimulatedReplica, _ command: String) -> String {
         let client = replica.connect()
         replica.send(
@@ -198,7 +198,7 @@ final class ReplicaStage {
             .map { $0.first == ":" || $0.first == "+" ? $0.dropFirst() : $0 }.joined(separator: " ")
     }
 
-    /// The oldest message of one of them.
+    /// Delivers the oldest message of a random replica.
     func carryOne(_ random: inout SeededRandom) {
         let from = replicas[Int(random.next() % 3)]
         guard !from.outbox.isEmpty else { return }

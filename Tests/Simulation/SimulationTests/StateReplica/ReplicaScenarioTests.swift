@@ -1,8 +1,8 @@
 import Simulator
 import Testing
 
-/// Worlds that failed once, and worlds of the faults that are known to break others' stores. One that a seed finds
-/// is printed as Swift, and comes here with a name.
+/// Worlds that failed once, and worlds of the faults that are known to break others' stores. A failure that a seed finds
+/// is printed as Swift, and is added here with a name.
 @Suite("Named scenarios of whole replicas")
 struct ReplicaScenarioTests {
     struct Named: CustomTestStringConvertible, Sendable {
@@ -29,7 +29,7 @@ struct ReplicaScenarioTests {
         #expect(counts.contains { $0.clockRefusals > 0 })
     }
 
-    /// What seeds found in the core, shrunk.
+    /// Shrunk scenarios of bugs that seeds found in the core.
     private static let found: [Named] = [
         Named(
             "a removal reaches a replica that was started again behind a seal",

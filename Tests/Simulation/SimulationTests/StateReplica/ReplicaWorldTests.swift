@@ -31,7 +31,7 @@ struct ReplicaWorldTests {
             "simulated \(Int(simulated)) s of \(Self.seeds.count) worlds in \(Int(spent)) s, \(Int(simulated / spent))"
                 + " times as fast as real time in this build; healed within \(healing) s: \(counts)")
         guard Self.seeds.count > Seeds.few else { return }
-        // What the seeds are for has happened in them.
+        // The seeds have exercised the intended events.
         let worlds = Self.seeds.count
         #expect(counts.acknowledged > 10 * worlds && counts.crashes > 3 * worlds)
         #expect(counts.equalities > 50 * worlds)
@@ -39,12 +39,13 @@ struct ReplicaWorldTests {
         #expect(counts.refused > 0)
     }
 
-    /// 647: of an epoch that one had forgotten the other said each second that its log can't help, and so never of one
-    /// that was lacked. 1793: the removal by a replica that a power failure had set back counted as one of all that
-    /// had been there. 3114: a counter that had come to nothing and one that was removed had one hash, and so were left
-    /// unequal by a comparison of ranges. 3527: a delta that waited for what all had lost was joined after its origin
-    /// had been sealed without it. 4772: one had said how much it has of a replica that left, and then joined more, which
-    /// had waited there for others and which all else had lost.
+    /// 647: each second a replica said that its log can't help with an epoch that its peer had forgotten, and so never said that
+    /// of a missing epoch.
+    /// 1793: a removal by a replica that a power failure had set back counted as removing everything that had been there.
+    /// 3114: a counter at zero and a removed counter had the same hash, so a comparison of ranges left them unequal.
+    /// 3527: a delta that waited for changes that all had lost was joined after its origin had been sealed without it.
+    /// 4772: a replica reported how much it had from a departed replica, and then joined more of its deltas, which had waited
+    /// there for others and which all other replicas had lost.
     @Test("what was mended stays so", arguments: [647, 1793, 3114, 3527, 4772] as [UInt64])
     func mended(_ seed: UInt64) { #expect(ReplicaScenario(seed: seed).run().violation == nil) }
 

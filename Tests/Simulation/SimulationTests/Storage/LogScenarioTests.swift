@@ -2,7 +2,7 @@ import Foundation
 import Simulator
 import Testing
 
-/// The log alone, in lives that seeds make up.
+/// The log alone, in scenarios generated from seeds.
 @Suite("Scenarios of the state's log")
 struct LogScenarioTests {
     static let seeds: ClosedRange<UInt64> = Seeds.through(2_000, long: 100_000)

@@ -70,7 +70,7 @@ struct StateLogCrashTests {
         log.settle()
         var found = 0
         for file in log.disk.files where file.name != "spare" {
-            // Behind the frames nothing but zeros stands: a sample of them does.
+            // Only zeros follow the frames, so a sample of them is enough.
             let bytes = log.disk.contents(of: file.name) ?? []
             let used = (bytes.lastIndex { $0 != 0 } ?? 0) + 16
             for byte in bytes.indices where byte < used || byte % 64 == 0 {
@@ -198,7 +198,7 @@ struct StateLogCrashTests {
         log.flush()
         log.settle()
         #expect(log.promised == log.last)
-        // Full at its start, it still opens and gives what it has.
+        // On a disk that is full at the start, the log still opens and returns its records.
         log.crash(powerFails: true, random: &random)
         log.settle()
         #expect(log.violation == nil && log.opening != nil && log.isFull)

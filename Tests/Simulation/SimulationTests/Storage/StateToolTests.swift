@@ -3,7 +3,7 @@ import ReplicatedState
 import Simulator
 import Testing
 
-/// What an operator does with a state: verify, export, import.
+/// An operator's tools for a state: verify, export, import.
 @Suite("Verifying, exporting and importing a state")
 struct StateToolTests {
     private static func written(_ count: Int) -> SimulatedLog {

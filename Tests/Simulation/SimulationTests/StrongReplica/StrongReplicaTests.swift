@@ -6,7 +6,7 @@ import Testing
 
 @Suite("A replica of a strong state")
 struct StrongReplicaTests {
-    /// Lets the disk do what it was given, and a second pass.
+    /// Lets the disk finish its jobs, and one second pass.
     private func settle(_ replica: SimulatedStrong, _ time: inout MonotonicTime) {
         for _ in 0..<20 {
             while !replica.queue.isIdle { replica.stepDisk(at: time) }
