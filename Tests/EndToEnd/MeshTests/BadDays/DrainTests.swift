@@ -1,4 +1,4 @@
-// What a drain, a move or a removal does with data that it can't take along.
+// How a drain, a move or a removal treats data that it can't take along.
 
 import Foundation
 import Glibc

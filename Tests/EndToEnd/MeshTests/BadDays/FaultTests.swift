@@ -1,4 +1,4 @@
-// What users' machines do to a mesh: floods, too few descriptors, a wrong clock, a full disk.
+// Faults of users' machines: floods, too few descriptors, a wrong clock, a full disk.
 
 import Foundation
 import Glibc
@@ -49,7 +49,7 @@ struct FaultTests {
         }
     }
 
-    /// Its records wait, which is said; its flows go on, and the records come when there is space.
+    /// The sidecar reports that its records wait. Its flows go on, and the records are written when there is space.
     @Test(
         "a full disk holds up records and no flow, and clears by itself", arguments: [Setting(.veth, .root)])
     func fullDisk(_ setting: Setting) async throws {

@@ -1,4 +1,4 @@
-// What may go wrong between hosts, and mustn't disturb those whom it doesn't concern.
+// Faults between hosts, which mustn't disturb the hosts that aren't involved.
 
 import Foundation
 import Glibc
@@ -31,7 +31,7 @@ struct HostFaultTests {
             }
             for (index, host) in hosts.enumerated() {
                 #expect(try JSON(parsing: await host.mesh("hosts", "--json").output).list.count == 2)
-                // LAN announcements of the other domain are nothing to speak of.
+                // LAN announcements of the other domain aren't logged.
                 for outsider in index < 2 ? [3, 4] : [1, 2] {
                     #expect(!host.nodeLog.contains("10.79.0.\(outsider):"), "\(host.name): \(host.nodeLog)")
                 }

@@ -80,7 +80,7 @@ struct LedgerHosts {
         }
     }
 
-    /// Its line of `mesh volume list`.
+    /// The volume's line of `mesh volume list`.
     func volume(on host: Host) async throws -> JSON {
         let list = try JSON(parsing: try await type(host, "volume", "list", "--json"))
         return (list["elsewhere"].list + list["volumes"].list).first { $0["volume"].text == "bank/data" }

@@ -23,7 +23,7 @@ struct LostHostTests {
             to: name + ".yaml")
     }
 
-    /// The hosts that run it, as one of them tells.
+    /// The hosts that run a workload, according to `host`.
     private func places(_ name: String, _ host: Host) async throws -> [String] {
         let answer = try await host.mesh("ps", "--wide", "--json")
         return try JSON(parsing: answer.output)["placed"].list
@@ -42,7 +42,7 @@ struct LostHostTests {
     func owned() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             for host in hosts[1...] { try await join(hosts[0], host) }
-            // One that is kept by b alone is the domain's afterwards.
+            // A workload that b alone manages belongs to the domain afterwards.
             _ = try await succeed(hosts[1], "apply", try sleeper(hosts[1], "early"))
             _ = try await succeed(hosts[0], "apply", try sleeper(hosts[0], "early"))
             _ = try await succeed(hosts[0], "apply", try sleeper(hosts[0], "db", "exclusive: true"))
@@ -62,7 +62,7 @@ struct LostHostTests {
                 #expect(barred.error.contains("this host wasn't invited to run shop/shop"), "\(barred)")
             }
             #expect(try await places("db", hosts[0]) == [place])
-            // What the domain doesn't have is stored here alone, as before.
+            // A workload that the domain doesn't have is stored here alone, as before.
             let alone = try await succeed(hosts[2], "apply", "/srv/other.yaml")
             #expect(alone == "default/other: runs\n")
 

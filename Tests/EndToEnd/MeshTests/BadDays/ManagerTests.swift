@@ -235,7 +235,7 @@ struct ManagerTests {
             let a = hosts[0]
             let b = hosts[1]
             let c = hosts[2]
-            // Its policies lie on a small disk of their own.
+            // The policies of c lie on a small disk of their own.
             let directory = c.mesh.state + "/policy"
             try await c.succeed(["install", "-d", "-m", "700", c.mesh.state, directory])
             try await c.succeed(["mount", "-t", "tmpfs", "-o", "size=64k,mode=700", "mesh-test", directory])

@@ -225,7 +225,7 @@ struct ResticTests {
             "env", "RESTIC_PASSWORD=\(key)", "restic", "--no-cache", "--no-lock", "-r", repository, "check",
             "--read-data",
         ]
-        // It would try again meanwhile.
+        // The host would otherwise retry the backup during the check.
         await host.stopHard()
         try await host.succeed(check)
     }

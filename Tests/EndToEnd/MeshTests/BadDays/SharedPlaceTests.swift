@@ -152,7 +152,7 @@ struct SharedPlaceTests {
             let place =
                 isOnOtherHost
                 ? held + (try FileManager.default.contentsOfDirectory(atPath: held)[0]) : a.outside(target)
-            // So does a second `restic init` that began at the same time.
+            // A second, simultaneous `restic init` does the same damage.
             let damage = """
                 echo mine >mine; restic --no-cache -q key add --new-password-file mine
                 for other in first second; do $R init -r $other; cp $other/keys/* \(place)/keys; done
@@ -238,7 +238,7 @@ struct SharedPlaceTests {
             let backup = "backup: {to: /srv/backups}"
             try await a.installSecondRelease()
             try await importImage(on: a)
-            // One after the other, since the release may otherwise make the repository twice.
+            // In sequence, since the release may otherwise make the repository twice.
             var keys = try await apply(["one": backup], on: a)
             try await awaitStates(["ok"], on: a)
             keys += try await apply(["one": backup, "two": backup], on: a)

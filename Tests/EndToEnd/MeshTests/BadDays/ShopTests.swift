@@ -13,7 +13,7 @@ struct ShopTests {
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in
             let a = hosts[0]
             for host in hosts where isFromRelease { try await host.installSecondRelease() }
-            // One reader of both volumes ties all services together. Two leave two groups, with a backup each.
+            // A single reader of both volumes ties all services together. Two leave two groups, with a backup each.
             var shop = try await Shop(hosts, hasOneReader: (starter == .root) == isFromRelease)
             if isFromRelease {
                 // Under 0.2.0 a reader that starts first leaves the volume root's, and PostgreSQL never starts.
@@ -108,7 +108,7 @@ private struct Shop {
         return outcome.output
     }
 
-    /// Runs a script in a service, as soon as that answers. It has to be one that may be repeated.
+    /// Runs a script in a service, as soon as that answers. The script must be safe to repeat.
     private func run(_ script: String, in service: String) async throws -> String {
         var last: Outcome?
         return try await awaited("\(service) to answer: \(String(describing: last))", within: Shop.slow) {

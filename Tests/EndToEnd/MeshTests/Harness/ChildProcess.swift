@@ -1,4 +1,4 @@
-// One real process: started, watched, and ended by its id.
+// A real process: started, watched, and ended by its id.
 
 import Foundation
 import Glibc
@@ -22,7 +22,7 @@ enum LaunchShutdown: Equatable, CustomStringConvertible {
     }
 }
 
-/// What a test couldn't even begin with; a failure of its own kind, to be read as it stands.
+/// A failure of a test's setup, rather than of its expectations; the message is shown as it is.
 struct HarnessError: Error, CustomStringConvertible {
     let description: String
     init(_ description: String) { self.description = description }

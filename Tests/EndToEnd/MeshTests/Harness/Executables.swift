@@ -38,7 +38,7 @@ enum Executables {
     /// Executables that run as workloads. A link changes a file's ctime, so that each launch would hash it again,
     /// and a released launcher may refuse it.
     private static let launched = ["mesh", "mesh-runner"]
-    /// Copies of those, by their names. A copy is free again once its mesh has removed the link.
+    /// Copies of the `launched` executables, by their names. A copy is free again once its mesh has removed the link.
     private static let copies = Mutex<[String: [String]]>([:])
 
     /// Gives a mesh executables of its own, by which its processes are known: hard links, which cost

@@ -8,8 +8,8 @@ struct FakeClock {
     let mesh: Mesh
     private let file: String
 
-    /// What libfaketime is told by. A sidecar gets them where it is to have the clock, too: else it has the host's,
-    /// whatever its program's is.
+    /// The variables that configure libfaketime. A sidecar needs them to share the fake clock; otherwise it has the host's,
+    /// whatever its program has.
     static let variables = [
         "LD_PRELOAD", "FAKETIME", "FAKETIME_SHARED", "FAKETIME_DONT_FAKE_MONOTONIC", "DONT_FAKE_MONOTONIC",
         "FAKETIME_TIMESTAMP_FILE", "FAKETIME_NO_CACHE", "FAKETIME_FORCE_MONOTONIC_FIX",
@@ -22,7 +22,7 @@ struct FakeClock {
         try set("+0")
     }
 
-    /// The words behind this clock. A Swift program looks for its arguments below its environment, which
+    /// Wraps a command so that it runs with this clock. A Swift program looks for its arguments below its environment, which
     /// libfaketime moves unless `faketime` has prepared it; and its correction of monotonic waits ends them
     /// at once where that clock isn't faked.
     func behind(_ words: [String]) -> [String] {

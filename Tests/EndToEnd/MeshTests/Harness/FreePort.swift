@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Ports of the host that nobody has, and that no other test gets.
+/// Ports of the host that are unused, and that no other test gets.
 enum FreePort {
     /// Below the ports that the kernel hands out, which any sidecar or client could take before the test binds its own.
     private static let range = 20_000..<32_000

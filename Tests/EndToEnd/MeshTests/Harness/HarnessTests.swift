@@ -1,4 +1,4 @@
-// The harness itself: what it says of an ended mesh is worth what it sees of a living one.
+// Tests of the harness: its check for leftovers is only reliable if it sees the parts of a running mesh.
 
 import Foundation
 import Testing

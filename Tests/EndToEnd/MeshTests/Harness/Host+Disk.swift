@@ -7,7 +7,7 @@ import Glibc
 extension Host {
     private static let ownDirectories = ["/var/tmp", "/srv", "/mnt", "/tmp"]
 
-    /// Holds its own directories.
+    /// Holds the host's own directories.
     private var disk: String { mesh.directory + "/disk" }
 
     var entryScript: String { mesh.directory + "/enter" }

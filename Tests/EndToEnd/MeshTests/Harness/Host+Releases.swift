@@ -4,7 +4,7 @@ import Foundation
 import Testing
 
 extension Mesh {
-    /// Unpacks an archive of a release for this mesh's person. It is decompressed once in a run, since that takes seconds.
+    /// Unpacks an archive of a release for this mesh's user. It is decompressed once in a run, since that takes seconds.
     func unpack(_ archive: String, into directory: String) async throws {
         let name = URL(filePath: archive).pathComponents.suffix(2).joined(separator: "-")
         let script = """

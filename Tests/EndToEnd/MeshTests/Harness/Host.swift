@@ -1,4 +1,4 @@
-// One of several machines of a test. It has its own network, host name, directories of mesh, and view of the file system.
+// A machine in a test of several hosts. It has its own network, host name, directories of mesh, and view of the file system.
 
 import Foundation
 import Glibc
@@ -35,7 +35,7 @@ struct Host {
 
     // MARK: Programs
 
-    /// The words before a command that is to run on this host.
+    /// The prefix that runs a command on this host.
     var entry: [String] {
         let login = user.map { ["setpriv", "--reuid", $0.name, "--regid", "\($0.gid)", "--init-groups"] }
         return ["ip", "netns", "exec", network, "unshare", "--uts", "/bin/sh", entryScript] + (login ?? [])
@@ -49,7 +49,7 @@ struct Host {
         try start(["mesh-launch", "--name", name] + options + ["--"] + command, as: name)
     }
 
-    /// What the node holds, by its own word; nil where none runs.
+    /// The node's own status report; nil if no node runs.
     func node() async throws -> JSON? {
         let outcome = try await mesh.host("mesh", "node", "status", "--json")
         return outcome.isSuccess ? try JSON(parsing: outcome.output) : nil
@@ -67,7 +67,7 @@ struct Host {
         guard outcome.isSuccess else { throw HarnessError("\(words): \(outcome)") }
     }
 
-    /// All that runs in its network.
+    /// All processes in the host's network namespace.
     func processes() async -> [pid_t] {
         let found = try? await mesh.start(["ip", "netns", "pids", network], as: "ip").outcome()
         return (found?.output ?? "").split(whereSeparator: \.isWhitespace).compactMap { pid_t($0) }
@@ -75,7 +75,7 @@ struct Host {
 
     // MARK: Faults
 
-    /// Nothing of it runs any more.
+    /// Kills all of the host's processes.
     func kill() async {
         for _ in 0..<100 {
             let processes = await processes()
@@ -85,7 +85,7 @@ struct Host {
         }
     }
 
-    /// As after a loss of power.
+    /// Stops the host as a power failure would.
     func stopHard() async {
         await kill()
         for name in (try? FileManager.default.contentsOfDirectory(atPath: mesh.runtime)) ?? [] {
@@ -104,7 +104,7 @@ struct Host {
     func end() async { await Task { await remove() }.value }
 
     private func remove() async {
-        // One that takes part in what its domain decides does so permanently, and what a login has begun goes on, too.
+        // A host that takes part in its domain's decisions keeps running, and so do the processes that a login has started.
         if FileManager.default.fileExists(atPath: mesh.state + "/kept/mesh/hosts")
             || FileManager.default.fileExists(atPath: Login.home(on: self))
         {

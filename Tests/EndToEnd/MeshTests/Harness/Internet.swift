@@ -8,7 +8,7 @@ import Testing
 /// How a host is connected.
 enum Access: String, CaseIterable {
     case isPublic
-    /// It has an address of its own there, and nobody may connect to it.
+    /// The host has a public address, but accepts no incoming connections.
     case firewall
     /// A router translates its address, and lets nobody in.
     case keepsPorts
@@ -118,7 +118,7 @@ struct Internet {
         return running
     }
 
-    /// The router of a host is another one, which knows of no connection.
+    /// Replaces a host's router with one that knows of no connection.
     mutating func replaceRouter(of host: Host) async throws {
         guard let index = routers.firstIndex(where: { $0.name == "\(host.name)-router" }) else { return }
         let old = routers.remove(at: index)

@@ -1,6 +1,6 @@
 import Foundation
 
-/// A JSON value, asked for by name; what isn't there is null, and a test then says what it looked at.
+/// A JSON value with access by member name. A missing member is null, and the failing test then prints the value.
 struct JSON: CustomStringConvertible, @unchecked Sendable {
     // Immutable once parsed: Foundation's own tree of values, never changed after.
     private let value: Any?

@@ -1,4 +1,4 @@
-// What may be left of a mesh once its programs have ended: nothing.
+// Checks that nothing is left of a mesh once its programs have ended.
 
 import Foundation
 import Glibc
@@ -31,7 +31,7 @@ struct Leftovers {
         for process in processes() { kill(process.pid, SIGKILL) }
     }
 
-    /// What there is now, a line each.
+    /// The current leftovers, one line each.
     func all() -> [String] {
         processes().map { "process \($0.pid): \($0.words)" }
             + mesh.instanceDirectories.map { "instance folder \($0)" } + sockets() + mounts() + namespaces()
@@ -41,7 +41,7 @@ struct Leftovers {
     private func processes() -> [(pid: pid_t, words: String)] {
         Leftovers.processIDs().compactMap { pid in
             let words = ProcessFile.read("/proc/\(pid)/cmdline")
-            // A process that has ended, and whose parent is still to ask, has no words.
+            // A zombie process has no command line.
             guard pid != getpid(), !words.isEmpty else { return nil }
             let program = Link.target(of: "/proc/\(pid)/exe")
             let isOurs =

@@ -59,7 +59,7 @@ struct LocalNetwork {
 }
 
 extension Host {
-    /// In the place of those that it has.
+    /// Replaces the host's addresses.
     func address(_ addresses: String...) async throws {
         try await ip("-n", network, "address", "flush", "dev", "eth0", "scope", "global")
         for address in addresses {
@@ -73,7 +73,7 @@ extension Host {
         try await start(["mesh"] + words, as: words[0], environment: environment).outcome()
     }
 
-    /// The code of an invitation, made here.
+    /// Runs `mesh invite` on this host, and returns the join token.
     func invite(_ options: String...) async throws -> String {
         let outcome = try await start(["mesh", "invite"] + options, as: "invite").outcome()
         try #require(outcome.isSuccess, "\(outcome)")

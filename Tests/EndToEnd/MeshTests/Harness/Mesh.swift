@@ -1,4 +1,4 @@
-// One mesh: directories, a node and workloads that nobody else sees, and their end.
+// A test's mesh: private directories, a node and workloads, and their teardown.
 
 import Foundation
 import Glibc
@@ -9,7 +9,7 @@ import Testing
 final class Mesh: Sendable {
     /// Short, since it begins the paths of sockets.
     let directory: String
-    /// Its host's name, for the logs.
+    /// The host's name, for the logs.
     let name: String
     let turn: Turn? = Turn.current
     let person: Person
@@ -24,10 +24,10 @@ final class Mesh: Sendable {
     var bin: String { directory + "/bin" }
     var runtime: String { directory + "/run" }
     var state: String { directory + "/state" }
-    /// Files of workloads; theirs to write.
+    /// The directory for workloads' files, which they may write.
     var work: String { directory + "/work" }
 
-    /// Runs a test in a mesh of its own, skipped loudly where `setting` can't be had, and checks that
+    /// Runs a test in a mesh of its own, skipped loudly where `setting` is unavailable, and checks that
     /// nothing of it is left.
     static func with(_ setting: Setting, _ body: (Mesh) async throws -> Void) async throws {
         let person = try await setting.orSkip()
@@ -51,7 +51,7 @@ final class Mesh: Sendable {
         self.name = name
         self.person = person
         self.datapath = datapath
-        // Others may pass through, since a workload's server may become somebody else.
+        // Others may pass through, since a workload's server may switch to another user.
         chmod(directory, 0o711)
         for path in [bin, work, directory + "/home", directory + "/log"] {
             mkdir(path, 0o755)
@@ -67,21 +67,21 @@ final class Mesh: Sendable {
         Mesh.living.withLock { $0.append(self) }
     }
 
-    /// What its processes find in their environment: nothing of the tester's own.
+    /// The environment of the mesh's processes; nothing is inherited from the test's.
     var environment: [String: String] {
         [
             "PATH": "\(bin):\(Installed.searchPath)", "HOME": directory + "/home", "USER": person.name,
             "LOGNAME": person.name, "LANG": "C.UTF-8", "TERM": "xterm", "SHELL": "/bin/bash",
             "MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state, "MESH_CONFIG_DIR": directory + "/config",
             "MESH_CACHE_DIR": directory + "/cache", "MESH_TEST_MARK": directory, "MESH_HOST_TIMEOUT": "40",
-            // Whatever networks the machine is in. `AddressTests` and `OwnNetworkTests` try the default.
+            // A fixed range, whatever networks the machine is in. `AddressTests` and `OwnNetworkTests` try the default.
             "MESH_ADDRESSES": "198.18.0.0/15",
         ]
     }
 
     // MARK: Starting
 
-    /// Starts any program as this mesh's person; its process id stays the one returned.
+    /// Starts any program as this mesh's user; its process id stays the one returned.
     func start(
         _ words: [String], as name: String, environment extra: [String: String] = [:],
         terminal: String? = nil,
@@ -141,7 +141,7 @@ final class Mesh: Sendable {
         .outcome(within: limit)
     }
 
-    /// Writes a file for workloads, with its directory, and gives it to this mesh's person.
+    /// Writes a file for workloads, with its directory, and gives it to this mesh's user.
     @discardableResult
     func write(_ text: String, to name: String, mode: mode_t = 0o644) throws -> String {
         let path = name.hasPrefix("/") ? name : "\(work)/\(name)"
@@ -169,7 +169,7 @@ final class Mesh: Sendable {
         ["/usr/bin/python3", "-u", try write(source, to: name + ".py")] + arguments
     }
 
-    /// Words that make a root workload become an ordinary Unix user inside; nothing for others.
+    /// A command prefix that switches a root workload to an ordinary Unix user; empty for other workloads.
     var asServer: [String] {
         guard person.uid == 0 else { return [] }
         return ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
@@ -211,7 +211,7 @@ final class Mesh: Sendable {
         }
     }
 
-    /// Of all that run.
+    /// The logs of all running sidecars.
     var sidecarLogs: String {
         instanceDirectories.map {
             (try? String(contentsOfFile: $0 + "/sidecar.log", encoding: .utf8)) ?? ""

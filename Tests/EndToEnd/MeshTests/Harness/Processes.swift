@@ -1,7 +1,7 @@
 import Foundation
 import Glibc
 
-/// What /proc says of the host's processes.
+/// The host's processes, as /proc shows them.
 enum Processes {
     static func children(of parent: Int) -> [Int] {
         ProcessFile.read("/proc/\(parent)/task/\(parent)/children").split(separator: " ").compactMap {
@@ -46,7 +46,7 @@ enum Processes {
 }
 
 extension Mesh {
-    /// Those of one of this mesh's own executables.
+    /// The processes that run one of this mesh's own executables.
     func processes(of executable: String) throws -> [Int] {
         try FileManager.default.contentsOfDirectory(atPath: "/proc").compactMap { Int($0) }.filter {
             Link.target(of: "/proc/\($0)/exe") == "\(bin)/\(executable)" && Processes.isAlive($0)

@@ -4,7 +4,7 @@ import Foundation
 import Testing
 
 extension Mesh {
-    /// Those of every workload of the namespace, also of one whose name the launcher made up.
+    /// The records of every workload of the namespace, also of one whose name the launcher made up.
     var allRecords: [JSON] {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: "\(state)/records/default")) ?? []
         return names.flatMap { records(of: $0) }

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-/// What a program left: how it ended and what it wrote.
+/// A finished program's exit status and output.
 struct Outcome: CustomStringConvertible {
     let ending: LaunchShutdown
     let output: String
@@ -20,7 +20,7 @@ struct Running: Sendable {
     let mesh: Mesh
     let name: String
     let process: ChildProcess
-    /// Its output's path without its suffix.
+    /// The path of the program's output files, without the suffix.
     let log: String
 
     var output: String { (try? String(contentsOfFile: log + ".out", encoding: .utf8)) ?? "" }

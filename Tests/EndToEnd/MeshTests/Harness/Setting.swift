@@ -1,4 +1,4 @@
-// On what the tests run: datapath × user. One table; a row that can't be had here is skipped by name.
+// The settings in which tests run: datapath × user. A setting that is unavailable here is skipped by name.
 
 import Foundation
 import Glibc
@@ -10,11 +10,11 @@ enum Datapath: String, Sendable, CaseIterable {
     case slirp
 }
 
-/// Who starts `mesh-launch`.
+/// The user who starts `mesh-launch`.
 enum Starter: String, Sendable, CaseIterable {
     /// uid 0. The workload is root inside, over the whole range of ids.
     case root
-    /// Somebody without XDG_RUNTIME_DIR. The workload has its caller's ids.
+    /// An ordinary user without XDG_RUNTIME_DIR. The workload has its caller's ids.
     case ordinary
 }
 
@@ -39,7 +39,7 @@ struct Setting: Sendable, Hashable, CustomTestStringConvertible {
     static let pairs = [Setting(.veth, .ordinary), Setting(.slirp, .root)]
     static let otherPairs = [Setting(.veth, .root), Setting(.slirp, .ordinary)]
 
-    /// For what no datapath can change.
+    /// For tests that don't depend on the datapath.
     static let one = [Setting(.veth, .ordinary)]
     static let onVeth = [Setting(.veth, .root), Setting(.veth, .ordinary)]
 }
@@ -75,7 +75,7 @@ struct Person: Sendable {
         home = String(cString: entry.pw_dir)
     }
 
-    /// What Scripts/test made, or was told.
+    /// The ordinary user that Scripts/test created, or was given.
     static let ordinary: Person? =
         geteuid() == 0
         ? Person(named: ProcessInfo.processInfo.environment["MESH_TEST_USER"] ?? "mesh-test")
@@ -83,7 +83,7 @@ struct Person: Sendable {
 }
 
 extension Setting {
-    /// Who starts programs, or why this row can't be had here.
+    /// The user who starts programs, or the reason why this setting is unavailable here.
     func person() -> Result<Person, HarnessError> {
         switch starter {
         case .root:
@@ -110,7 +110,7 @@ extension Setting {
         return "kernel.unprivileged_userns_clone is 0"
     }()
 
-    /// Leaves the test, loudly, where this row can't be had on this machine.
+    /// Skips the test, with a notice, if this setting is unavailable on this machine.
     func orSkip() async throws -> Person {
         switch person() {
         case .failure(let reason):
@@ -157,8 +157,7 @@ enum Skip {
         try Test.cancel(Comment(rawValue: reason))
     }
 
-    /// Ends the test where a program isn't installed.
-    /// Skips where Python's own directory lacks a package.
+    /// Skips the test if Python's own directory lacks a package.
     static func unlessPython(_ package: String) throws {
         guard access("/usr/lib/python3/dist-packages/\(package)", F_OK) != 0 else { return }
         try now("python3-\(package) isn't installed (Scripts/dependencies test-all)")

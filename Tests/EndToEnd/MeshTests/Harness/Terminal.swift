@@ -3,7 +3,7 @@ import Glibc
 import Synchronization
 import Testing
 
-/// A pseudo-terminal, and somebody who types into it.
+/// A pseudo-terminal into which a test types.
 final class Terminal: Sendable {
     /// The side that programs get.
     let path: String

@@ -5,7 +5,7 @@ extension Mesh {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../../../.build/tools").standardized
 
-    /// Copies a file or directory that Scripts/test-tools has installed, since this mesh's person may not be able to read the
+    /// Copies a file or directory that Scripts/test-tools has installed, since this mesh's user may not be able to read the
     /// checkout. Skips the test where it is missing.
     @discardableResult
     func copyTool(_ name: String, into directory: String) throws -> String {

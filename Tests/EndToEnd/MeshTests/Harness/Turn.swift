@@ -1,4 +1,4 @@
-// One test case's turn on the machine: its wait, its time limit, and the logs of its failure.
+// A test case's turn on the machine: its wait, its time limit, and the logs of its failure.
 
 import Foundation
 import Glibc
@@ -50,9 +50,9 @@ final class Turn: Sendable {
     private static let cancellationTimeout = Duration.seconds(120)
 
     private struct State {
-        /// Nil while the clock stands.
+        /// Nil while the test's clock is stopped.
         var start: ContinuousClock.Instant?
-        /// The scheduler's.
+        /// The turn's number in the scheduler.
         var number: Int?
         var hasFailed = false
     }

@@ -1,4 +1,4 @@
-// What a workload takes from its host's network: a free range, the settings, the resolver's address, mDNS and SSDP.
+// A workload's use of its host's network: a free range, the settings, the resolver's address, mDNS and SSDP.
 
 import Foundation
 import Testing
@@ -29,7 +29,7 @@ struct AddressTests {
             try await old.listens(on: 8000)
             let told = String(try await address(a, "old", "--join").prefix { $0 != " " })
             #expect(told.hasPrefix("198.18."))
-            // It may tell others the address by which it knows itself.
+            // A workload may tell others the address by which it knows itself.
             let script = "until curl -s -o /dev/null http://\(told):8000/; do sleep 0.1; done"
             #expect(try await launch(a, "first", ["--call", "old"], "sh", "-c", script).outcome().isSuccess)
             try await old.says("198.18.")

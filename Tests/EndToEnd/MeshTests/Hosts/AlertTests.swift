@@ -1,4 +1,4 @@
-// History, alerts and figures, on a host alone and on hosts of which one burns.
+// History, alerts and figures, on a host alone and on hosts of which one is lost.
 
 import Foundation
 import Glibc
@@ -167,7 +167,7 @@ struct AlertTests {
             let refused = try await c.mesh("apply", try c.mesh.write(text, to: "alerts.yaml"))
             #expect(refused.error.contains("this host is no manager"), "\(refused)")
 
-            // A failed job shows which host sends. Its last output are in no order.
+            // A failed job shows which host sends. Its last output appears in no stored order.
             let job = try a.config(
                 "job", "command: [sh, -c, 'echo pass$((6*7))word; exit 3']", "restart: never")
             _ = try await a.mesh("apply", job)

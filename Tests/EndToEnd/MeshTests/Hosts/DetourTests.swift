@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Hosts that don't reach each other", .scheduled(.medium))
 struct DetourTests {
-    /// Nothing comes from these addresses any more, not even a word of an end.
+    /// Drops all packets from these addresses, including those that end a connection.
     private func part(_ host: Host, from addresses: [String]) async throws {
         let rules = addresses.map { "\($0.contains(":") ? "ip6" : "ip") saddr \($0) drop" }
         let file = try host.mesh.write(

@@ -33,7 +33,7 @@ extension Host {
         return try write(text + "\n", to: "\(name).yaml")
     }
 
-    /// The hosts that run it, as this one tells.
+    /// The hosts that run a workload, according to this host.
     func places(_ name: String) async throws -> [String] {
         try JSON(parsing: try await mesh("ps", "--wide", "--json").output)["placed"].list
             .filter { $0["workload"].text == "default/\(name)" && $0["state"].text == "running" }
@@ -42,6 +42,6 @@ extension Host {
 }
 
 extension String {
-    /// The last line, where `mesh invite` prints its code.
+    /// The last line, where `mesh invite` prints the join token.
     var code: String { split(separator: "\n").last.map(String.init) ?? "" }
 }

@@ -164,7 +164,7 @@ struct HostGatewayTests {
             #expect(portRelay.isSuccess, "\(portRelay)")
             try await answers(80)
 
-            // Its instance runs on the host of the release.
+            // This workload's instance runs on the host of the release.
             try await a.type("apply", "--on", "b", try echo("second", on: a, "publish: [\"81:7000\"]"))
             try await a.type("apply", first)
             for port in [80, 81] { try await answers(port) }

@@ -41,7 +41,7 @@ struct HostsTests {
             let outsider = try await b.launch("stranger", ["--call", "web"], curl).outcome()
             #expect(outsider.ending == .exited(7), "\(outsider)")
 
-            // What nobody there calls isn't told to the other host.
+            // A workload isn't announced to a host on which nothing calls it.
             _ = try a.launch("uncalled", ["--serve", "8081", "--accept", "client"], ["sleep", "600"])
             try await eventually("another workload") { try await a.node()?["announcements"].number == 2 }
             let shop = try a.launch(
@@ -89,7 +89,7 @@ struct HostsTests {
             let held = try await JSON(parsing: b.mesh.host("mesh", "policy", "show", "--json").output)
             #expect(held["epoch"].number == 1, "\(held)")
 
-            // It knows only the host between.
+            // Host c knows only the host in the middle.
             try c.meet("seeds: [\"10.77.1.1:7400\"]\n")
             let late = try c.launch("late", [], ["sleep", "600"])
             try await eventually("the policy on the third host") {
@@ -109,7 +109,7 @@ struct HostsTests {
             _ = try await web(a)
             _ = try b.launch("between", [], ["sleep", "600"])
             try await eventually("neighbours") { try await b.node()?["neighbours"].number == 1 }
-            // Its node runs already when it is told of the others.
+            // The node of c runs already when it is told of the others.
             _ = try c.launch("late", [], ["sleep", "600"])
             try await eventually("a node that knows nobody") {
                 try await c.node()?["neighbours"].number == 0
@@ -143,7 +143,7 @@ struct HostsTests {
             try await reload(b, "seeds: [\"10.77.0.1:7400\"]\n")
             try await reload(a, "listen: [\"10.77.0.1:7400\"]\n")
             try await neighbours(1)
-            // Who is connected stays so where nothing listens any more, and can't come back.
+            // A neighbour stays connected after the listener has closed, but can't reconnect there.
             try await reload(a, "listen: [\"10.77.0.1:7401\"]\n")
             try await neighbours(1)
             try await reload(b, "seeds: []\n")

@@ -26,7 +26,7 @@ struct InternetSearchTests {
                     try JSON(parsing: await host.mesh("hosts", "--json").output).list.count == 3
                 }
             }
-            // The domain's policy has the others look, and the first one's own config has it.
+            // The domain's policy turns on the search for the others, and the first host's own config does so for it.
             let policy = try hosts[0].mesh.write(
                 "mesh-policy: 1\nunmatched: configs\ndiscover: internet\n", to: "policy.yaml")
             for words in [["trust", "policy-key"], ["policy", "apply", policy]] {
@@ -67,7 +67,7 @@ struct InternetSearchTests {
                 "client", ["--call", "web:8080"], ["curl", "-sS", "-m", "15", "http://web.mesh:8080/"]
             ).outcome()
             #expect(page.line == "from a host that moved", "\(page)")
-            // One that the others have found first has had no need of the table.
+            // A host that the others have found first has had no need of the DHT.
             try await eventually("one to tell of the hash table's answer", within: .seconds(60)) {
                 for host in hosts {
                     let status = try await host.mesh("node", "status").output
@@ -75,7 +75,7 @@ struct InternetSearchTests {
                 }
                 return false
             }
-            // By these the next search begins, whether or not the usual ones answer.
+            // The next search starts from these nodes, whether or not the usual ones answer.
             try await eventually("nodes of the table on a disk") {
                 hosts.contains { host in
                     FileManager.default.fileExists(atPath: "\(host.mesh.state)/node/hash-table")

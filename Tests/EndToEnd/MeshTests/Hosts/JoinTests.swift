@@ -90,9 +90,9 @@ struct JoinTests {
             try await a.succeed(["mesh", "node", "stop"])
             #expect(try await refusal(c, code).contains("nothing listens at 10.79.0.1:7400"))
             _ = try await a.invite()
-            // Its secret went from the disk with its last guest.
+            // The token's secret was removed from the disk when its last guest joined.
             #expect(try await refusal(c, code).contains("doesn't know this token"))
-            // One that is in a domain with others stays there, unless it is told to leave.
+            // A host that is in a domain with others stays there, unless it is told to leave.
             let own = try await c.invite()
             #expect(
                 try await refusal(b, own).contains("with other hosts, and the token is of another domain"))

@@ -42,7 +42,7 @@ struct NetworksOutsideTests {
             print(address, *found)
         """
 
-    /// One beside the host, one behind a router, one that is public, and the host's own.
+    /// A neighbour's address, one behind a router, a public one, and the host's own.
     private static let addresses = ["10.77.0.1", "10.88.0.1", "203.0.113.7", "10.77.0.2"]
 
     private func serve(_ a: Host, _ b: Host) async throws {
@@ -65,7 +65,7 @@ struct NetworksOutsideTests {
             let a = hosts[0]
             let b = hosts[1]
             try await serve(a, b)
-            // Beside the network's name lies what `ip netns exec` puts in the place of /etc/hosts.
+            // `ip netns exec` replaces /etc/hosts with the file in this directory.
             let names = "/etc/netns/\(b.network)"
             try b.mesh.write("127.0.0.1 localhost\n203.0.113.7 api.example.test\n", to: names + "/hosts")
             defer { try? FileManager.default.removeItem(atPath: names) }

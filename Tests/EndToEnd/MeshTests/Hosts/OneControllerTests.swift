@@ -100,7 +100,7 @@ struct OneControllerTests {
                     $0["workload"].text == "default/needy" && $0["state"].text == "stopped"
                 })
 
-            // The first host burns, and the other one loses its replica of the store with its power.
+            // The first host is lost, and the other one loses its replica of the store with its power.
             await a.kill()
             await b.stopHard()
             try FileManager.default.removeItem(atPath: b.mesh.state + "/data/mesh/hosts")

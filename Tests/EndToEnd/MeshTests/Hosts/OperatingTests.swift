@@ -1,4 +1,4 @@
-// Bad days of those who operate a domain: the first host is lost, one is removed, and two are cut from each other.
+// Bad days for a domain's operators: the first host is lost, one is removed, and two are partitioned from each other.
 
 import Foundation
 import Glibc
@@ -20,7 +20,7 @@ struct OperatingTests {
         return try host.write(text + "\n", to: "\(name).yaml")
     }
 
-    /// What runs and where, with the processes: another one after each start.
+    /// The running instances with their hosts and process ids, which change with each start.
     private func placed(_ host: Host) async throws -> [String: String] {
         let answer = try await host.mesh("ps", "--wide", "--json")
         var places: [String: String] = [:]

@@ -26,7 +26,7 @@ struct PlacementTests {
             """ + lines.map { $0 + "\n" }.joined(), to: "page.yaml")
     }
 
-    /// The hosts that run it, as one of them tells.
+    /// The hosts that run the page, according to `host`.
     private func places(_ host: Host) async throws -> [String] {
         let answer = try await host.mesh("ps", "--wide", "--json")
         return try JSON(parsing: answer.output)["placed"].list
@@ -60,7 +60,7 @@ struct PlacementTests {
             let other = (dead + 1) % 3
             try await hosts[dead].cutOff()
             await hosts[dead].kill()
-            // How soon that is, Tests/Benchmarks/placement measures.
+            // Tests/Benchmarks/placement measures how long this takes.
             try await eventually("another answer") { try await answers(hosts[other], other + 1) }
             try await eventually("another place") {
                 let now = try await places(hosts[other])
@@ -87,7 +87,7 @@ struct PlacementTests {
             _ = try page(hosts[0], "instances: 2", "hosts: [\(both[1])]")
             let moved = try await hosts[0].mesh("apply", file)
             #expect(moved.output == "default/page: was changed, and runs on \(both[1])\n", "\(moved)")
-            // Nobody may place anything who has no key for it.
+            // A host without an operator's key can't place anything.
             let refused = try await hosts[1].mesh("rm", "page")
             #expect(refused.error.contains("no operator's key"), "\(refused)")
             let back = try await hosts[0].mesh("rollback", "page")

@@ -13,7 +13,7 @@ struct ReachTests {
         try await web.listens(on: 8080)
     }
 
-    /// A path that has gone without a word is noticed once nothing comes by it.
+    /// A path that has died silently is noticed once nothing arrives on it.
     private static let curl = [
         "curl", "-sS", "-m", "6", "--retry", "12", "--retry-all-errors", "http://web.mesh:8080/",
     ]

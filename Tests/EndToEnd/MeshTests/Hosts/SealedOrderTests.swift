@@ -55,7 +55,7 @@ struct SealedOrderTests {
 
     init() throws { share = try NetworkShare.directory() }
 
-    /// It notes its secret in a file of the share.
+    /// Writes the config of a workload that notes its secret in a file of the share.
     private func file(_ name: String, _ secret: String, on host: Host, _ lines: String...) throws -> String {
         let command = "command: [sh, -c, 'echo $TOKEN >>\(share)/\(name).seen; exec sleep infinity']"
         return try host.config(

@@ -1,4 +1,4 @@
-// One view from any host: logs, programs, flows and lists of the whole domain.
+// The same view from any host: logs, programs, flows and lists of the whole domain.
 
 import Foundation
 import Glibc

@@ -49,7 +49,7 @@ struct ZoneTests {
             let shown = try await b.mesh("ping", "web")
             #expect(shown.output.contains("east") && shown.output.contains("west"), "\(shown)")
             let answers = try await calls(b, 200)
-            // The other one is asked now and then, so that it is known how it does.
+            // The other instance gets an occasional call, so that the caller knows how it performs.
             let own = answers.firstMatch(of: /c=(\d+)/).flatMap { Int($0.output.1) }
             #expect((own ?? 0) >= 190, "\(answers)")
             try await near.end()

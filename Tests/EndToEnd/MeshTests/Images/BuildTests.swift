@@ -59,7 +59,7 @@ struct BuildTests {
         }
     }
 
-    /// What buildah keeps is gone with the test.
+    /// Gives buildah a storage that is removed with the test.
     func storage(_ mesh: Mesh) throws -> [String: String] {
         let lines = """
             [storage]

@@ -1,4 +1,4 @@
-// Programs of images that are kept: what they change in their files.
+// Managed programs of images, and the changes that they make to their files.
 
 import Foundation
 import Testing
@@ -12,7 +12,7 @@ struct ImageKeepingTests {
                 + lines.map { $0 + "\n" }.joined(), to: "web.yaml")
     }
 
-    /// How often it has begun, by the image's files and by the volume that the image asks for.
+    /// How often the program has started, as counted in the image's files and in the volume that the image declares.
     private func runs(_ mesh: Mesh) async throws -> [Int] {
         try await awaited("web to count") {
             let counted = try await mesh.host(

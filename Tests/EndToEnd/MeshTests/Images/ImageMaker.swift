@@ -73,18 +73,18 @@ struct ImageMaker {
         return layout
     }
 
-    /// Makes an image, and takes it in by its name.
+    /// Makes an image, and imports it under its name.
     func add(
         _ name: String, _ programs: [String] = usual, more: String = "", config: [String] = []
     ) async throws {
         let layout = try await make(name, programs, more: more, config: config)
-        // Its users read it, whatever the habit of who brings it.
+        // The image's users can read it, whatever the importer's umask is.
         let taken = try await mesh.host(
             "sh", "-c", "umask 077; exec mesh image import \"$1\" \"$2\"", "sh", layout, name)
         guard taken.isSuccess else { throw HarnessError("\(name) can't be taken in: \(taken)") }
     }
 
-    /// Whether the person of this mesh has more ids than its own.
+    /// Whether the user of this mesh has more ids than its own.
     var hasIdentities: Bool {
         let ranges = (try? String(contentsOfFile: "/etc/subuid", encoding: .utf8)) ?? ""
         return mesh.person.uid == 0

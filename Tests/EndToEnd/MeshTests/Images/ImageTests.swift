@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.scheduled(.medium))
 struct ImageTests {
-    /// What a workload changes goes with it.
+    /// A workload's changes to its image's files are removed with the workload.
     private func checkChangesAreGone(_ mesh: Mesh) throws {
         let left = try FileManager.default.contentsOfDirectory(atPath: mesh.state + "/images/changes/run")
         #expect(left.isEmpty, "\(left)")
@@ -66,7 +66,7 @@ struct ImageTests {
             let again = try await mesh.run("web", options: ["--image", "small"], command: ["ls", "/new"])
             #expect(again.ending == .exited(2), "\(again)")
 
-            // Its own command, whose certificate names it.
+            // Runs the image's own command, whose executable the certificate names.
             let running = try mesh.start(
                 [
                     "mesh-launch", "--datapath", mesh.datapath.rawValue, "--name", "own", "--image",

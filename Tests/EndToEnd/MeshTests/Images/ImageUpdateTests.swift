@@ -7,7 +7,7 @@ import Testing
 struct ImageUpdateTests {
     private static let slow = Duration.seconds(120)
 
-    /// Its program says its name and stays, or exits with 3 where that is `broken`.
+    /// An image whose program prints `name` and keeps running, or exits with 3 if the name is `broken`.
     private func image(_ name: String, _ host: Host) async throws -> String {
         let script = name == "broken" ? "exit 3" : "touch /tmp/up; echo is-\(name); exec sleep 1000"
         return try await ImageMaker(mesh: host.mesh).make(

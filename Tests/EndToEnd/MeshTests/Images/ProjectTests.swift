@@ -95,7 +95,7 @@ struct ProjectTests {
             try await answers(mesh, "web", "exec", "s/side", "ask", "127.0.0.1")
             try await answers(mesh, "web", "run", "-f", "s/compose.yaml", "web", "ask", "web")
             try await answers(mesh, "side", "run", "-f", "s/compose.yaml", "tool")
-            // Its own name still leads to itself.
+            // A service's own name still leads to itself.
             try await answers(mesh, "web", "exec", "s/web", "ask", "web")
             try await apply(mesh, "alone", "services: {db: {image: box, command: say db, hostname: db}}")
             try await answers(mesh, "db", "run", "alone/db", "ask", "db.mesh")

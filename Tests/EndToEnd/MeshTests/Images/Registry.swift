@@ -5,7 +5,7 @@ import Testing
 
 struct Registry {
     let mesh: Mesh
-    /// The words by which a command gets into the network whose loopback is meant.
+    /// The command prefix that enters the network namespace with the registry's loopback.
     var entry: [String] = []
 
     func start(password: Bool = false) async throws -> (
@@ -19,7 +19,7 @@ struct Registry {
             "http: {addr: \"127.0.0.1:\(port)\"}",
         ]
         if password {
-            // Of anna, with the password `secret`.
+            // The user anna, with the password `secret`.
             let user = "anna:$2b$04$Kn6IPOTsF1AyyRXz6vZ1ZuloEIE41N885QWdS09pYu1yawltLQwge\n"
             lines.append("auth: {htpasswd: {realm: r, path: \(try mesh.write(user, to: "passwords"))}}")
         }

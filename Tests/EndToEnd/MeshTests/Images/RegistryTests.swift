@@ -93,7 +93,7 @@ struct RegistryTests {
             let other = try await maker.make("other", ["sh"], config: ["architecture=s390x"])
             let foreign = try await mesh.host("mesh", "image", "import", other, "other")
             #expect(foreign.ending == .exited(1) && foreign.error.contains("s390x"), "\(foreign)")
-            // One that takes connections, and says nothing.
+            // A registry that takes connections, and says nothing.
             let silent = try mesh.start(
                 try mesh.python(
                     "silent",
@@ -105,7 +105,7 @@ struct RegistryTests {
             let port = try await awaited("its port") { Int(silent.output.split(separator: "\n").first ?? "") }
             let slow = try await mesh.host("mesh", "image", "pull", "--patience", "1", "127.0.0.1:\(port)/x")
             #expect(slow.ending == .exited(1) && slow.error.contains("has sent nothing"), "\(slow)")
-            // One whose blobs are cut short on its disk.
+            // A registry whose blobs are cut short on its disk.
             let (_, registry) = try await Registry(mesh: mesh).start()
             let layout = try await maker.make("small")
             try await Registry(mesh: mesh).push(layout, "\(registry)/small:1")

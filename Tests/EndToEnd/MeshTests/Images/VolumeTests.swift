@@ -55,7 +55,7 @@ struct VolumeTests {
                     atPath: (directory as NSString).deletingLastPathComponent)
                 #expect(left == ["db"])
             }
-            // What this release packs is the same.
+            // This release's backup has the same contents.
             let again = try await mesh.host("mesh", "volume", "backup", "one/db", "again:1.tar")
             #expect(again.isSuccess, "\(again)")
             #expect(try await mesh.host("mesh", "volume", "restore", "three/db", "again:1.tar").isSuccess)
@@ -133,7 +133,7 @@ struct VolumeTests {
             for (name, target) in [("disk", elsewhere), ("keys", mesh.state)] {
                 #expect(symlink(target, volumes + "/" + name) == 0)
             }
-            // Whose owner has laid it on another disk goes on.
+            // A volume that its owner has moved to another disk still works.
             let moved = try await mesh.run(
                 options: ["--image", "small", "--volume", "disk:/db"], command: ["cat", "/db/file"])
             #expect(moved.output == "there\n", "\(moved)")

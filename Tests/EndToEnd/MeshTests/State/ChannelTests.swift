@@ -33,7 +33,7 @@ struct ChannelTests {
             _ = try mesh.write("mesh: 1\nworkload: billing\nsubscribes: []\n", to: "b.yaml")
             let reload = try await mesh.host("mesh", "reload", "billing")
             #expect(reload.isSuccess, "\(reload)")
-            // What was on its way has arrived once more has been published.
+            // Messages in flight have arrived once more have been published.
             func publishMore() async throws {
                 let before = shop.output.count
                 try await eventually("more messages, of \(shop.error)") { shop.output.count > before + 20 }
@@ -104,7 +104,7 @@ struct ChannelTests {
             }
             try await mesh.apply(rules)
             func count(_ word: String) -> Int { billing.output.components(separatedBy: word).count }
-            // What was on its way when the policy came has arrived once more has been heard.
+            // Messages in flight when the policy came have arrived once more have been heard.
             func hearMore() async throws {
                 let before = count("new")
                 try await eventually("more messages") { count("new") > before + 5 }

@@ -52,7 +52,7 @@ struct HistoryTests {
             try await allVote(clients)
             for (index, host) in hosts.enumerated() {
                 let others = clients.enumerated().filter { $0.offset != index }.map(\.element)
-                // What it says isn't heard, then what others say to it, and then neither.
+                // Drops the host's outgoing packets, then its incoming ones, and then both.
                 for hooks in [["output"], ["input"], ["output", "input"]] {
                     let chains = hooks.map {
                         "chain \($0) { type filter hook \($0) priority 0; policy drop; meta iif lo accept; meta oif lo accept; }"

@@ -15,7 +15,7 @@ struct ListAppendTests {
         case killState, killSidecar, killAllStates, pauseState, pauseSidecar, cut, cutInput, cutOutput
     }
 
-    /// One host's replica with its clients.
+    /// A host's replica with its clients.
     private struct Replica {
         let host: Host
         let clock: FakeClock

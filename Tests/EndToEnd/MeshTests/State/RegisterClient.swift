@@ -4,7 +4,7 @@ import Foundation
 import Simulator
 import Testing
 
-/// One program behind one replica. It reads, writes and swaps four registers, one after the other, until its input ends.
+/// A program behind one replica. It reads, writes and swaps four registers, one after the other, until its input ends.
 final class RegisterClient {
     private static let source = """
         import random, select, socket, sys, time
@@ -69,7 +69,7 @@ final class RegisterClient {
         input = pipe.fileHandleForWriting
     }
 
-    /// So many of its questions have an answer.
+    /// The number of answered requests.
     var answered: Int { running.output.split(separator: "\n").count { $0.hasPrefix("end") } }
 
     /// How many replicas vote, as this one knew last.
@@ -84,13 +84,13 @@ final class RegisterClient {
         #expect(outcome.isSuccess, "\(outcome.ending) \(outcome.error)")
     }
 
-    /// - Returns: What all of them together have seen.
+    /// - Returns: the combined history of all clients.
     static func history(of clients: [RegisterClient]) throws -> RegisterHistory {
         var events: [(time: Int, client: Int, words: [Substring])] = []
         for (index, client) in clients.enumerated() {
             for line in client.running.output.split(separator: "\n") {
                 let words = line.split(separator: " ")
-                // One that was killed may have left half a line.
+                // A client that was killed may have left half a line.
                 guard words.count == (words.first == "call" ? 6 : 3), let time = Int(words[1]) else {
                     continue
                 }

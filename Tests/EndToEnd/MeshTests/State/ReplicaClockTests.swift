@@ -1,4 +1,4 @@
-// Replicas whose clocks are far apart: what they don't take they name, and nothing is lost of it.
+// Replicas whose clocks are far apart: they report the changes that they refuse, and none of those is lost.
 
 import Foundation
 import Testing
@@ -66,7 +66,7 @@ struct ReplicaClockTests {
             }
             #expect(try await right.ask("incrby sum 10") == "11")
             #expect(try await wrong.ask("incrby sum 100") == "101")
-            // What it writes itself is from nobody's future.
+            // The writes of the replica that is behind lie in no other replica's future.
             try await right.comes("get sum", to: "111")
             try await refuses(wrong, right.fact("crdt_replica"), ahead: 3_500...3_600)
             #expect(try await wrong.ask("get sum") == "101")

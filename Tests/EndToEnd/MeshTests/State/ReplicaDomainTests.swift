@@ -30,7 +30,7 @@ struct ReplicaDomainTests {
                         && nodeLog(host).contains("closed by the other node before the handshake was done")
                 }
             }
-            // One of the same domain comes in by the same way, and later.
+            // A replica of the same domain comes in by the same way, and later.
             let second = try ReplicaShell(two)
             #expect(try await second.ask("sadd who second") == "1")
             try await ours.comes("scard who", to: "2")
@@ -60,7 +60,7 @@ struct ReplicaDomainTests {
                 let outcome = try await mesh.host("sh", "-ec", "cd \(mesh.directory); " + script)
                 try #require(outcome.isSuccess, "\(outcome)")
             }
-            // Whoever starts first in an empty directory makes a domain of its own.
+            // The first launch in an empty directory makes a domain of its own.
             try await change("mv state first; mkdir -m 700 state; mv first/data state")
             let refused = try await run("get", "kept")
             #expect(refused.ending == .exited(125) && refused.output.isEmpty, "\(refused)")

@@ -9,7 +9,7 @@ final class ReplicaShell {
     private let input: FileHandle
     private var asked = 0
 
-    /// - Parameter start: gives it the words that launch it, and its input.
+    /// - Parameter start: launches the shell with the given input.
     private init(_ start: (_ input: Int32) throws -> Running) throws {
         let pipe = Pipe()
         running = try start(pipe.fileHandleForReading.fileDescriptor)
@@ -36,7 +36,7 @@ final class ReplicaShell {
         ["--name", "app", "--consistency", isStrong ? "strong" : "eventual", "--join"]
     }
 
-    /// What redis-cli answers.
+    /// The output of redis-cli for a command.
     func ask(_ command: String, sourceLocation: SourceLocation = #_sourceLocation) async throws -> String {
         let before = "--\(asked)--\n"
         asked += 1
@@ -57,7 +57,7 @@ final class ReplicaShell {
         }
     }
 
-    /// Waits until it answers so.
+    /// Waits until the command gets this answer.
     func comes(
         _ command: String, to answer: String, sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
@@ -77,7 +77,7 @@ final class ReplicaShell {
         return String(line.dropFirst(name.count + 1))
     }
 
-    /// What its sidecar has logged in this life. Its launcher may be a child of `faketime`.
+    /// The sidecar's log since its start. Its launcher may be a child of `faketime`.
     func log() throws -> String {
         let ours = Set([Int(running.process.pid)] + Processes.descendants(of: Int(running.process.pid)))
         for directory in running.mesh.instanceDirectories {
@@ -89,7 +89,7 @@ final class ReplicaShell {
         return ""
     }
 
-    /// Ends in order. One behind a clock needs it: `faketime` passes no signal on.
+    /// Ends the shell cleanly. A replica behind a fake clock needs this, since `faketime` passes no signal on.
     func end() async throws {
         try input.write(contentsOf: Data("exit\n".utf8))
         _ = try await running.outcome()

@@ -1,4 +1,4 @@
-// What a program may do wrong at its sidecar's state: it gets an error, and what was answered stays.
+// A program misuses its sidecar's state: it gets an error, and acknowledged writes stay.
 
 import Foundation
 import Testing

@@ -1,4 +1,4 @@
-// The state's own process: what it has, and what follows when it or its sidecar is killed.
+// The state's own process: its resources, and what happens when it or its sidecar is killed.
 
 import Foundation
 import Glibc

@@ -44,7 +44,7 @@ struct StrongStateTests {
             #expect(try await replicas[0].ask("incr count") == "4")
             #expect(try await replicas[1].ask("get count") == "4")
 
-            // It comes back in its own directory, with what it missed.
+            // The replica comes back in its own directory, with what it missed.
             let again = try ReplicaShell(mesh, isStrong: true)
             #expect(try await again.ask("get count") == "4")
             #expect(try await again.fact("raft_voters", of: "raft").split(separator: ",").count == 3)

@@ -1,4 +1,4 @@
-// What was released keeps working: its files are opened whole, and its executables talk to these.
+// A release keeps working: its files are opened whole, and its executables talk to these.
 //
 // The release lies outside of the tree: a directory with its executables (bin.tar.xz), a state directory that they left
 // (state.tar.xz), a program that prints what is in the state (read.sh), and what it has to print (expected.tsv).

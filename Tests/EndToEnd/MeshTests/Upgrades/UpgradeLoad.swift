@@ -40,7 +40,7 @@ struct UpgradeLoad {
         ]
     }
 
-    /// Of the caller and the three writers, by their files.
+    /// The counters of the caller and the three writers, by their files.
     private func counts() -> [String: JSON] {
         var found: [String: JSON] = [:]
         for name in (try? FileManager.default.contentsOfDirectory(atPath: share)) ?? []

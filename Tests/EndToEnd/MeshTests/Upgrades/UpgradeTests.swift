@@ -95,7 +95,7 @@ struct UpgradeTests {
             #expect(try await upgrade(by: "exit 3").error.contains("can't start a workload"))
             #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
 
-            // It serves the trial, and hangs under the launcher that runs already.
+            // This sidecar passes the trial, and hangs under the launcher that runs already.
             let launcher = before["launcher_pid"].number ?? 0
             let hung = try await upgrade(by: "[ $PPID = \(launcher) ] && exec sleep 600\nexec \(good) \"$@\"")
             #expect(hung.error.contains("isn't ready after 1 s"), "\(hung)")
@@ -109,7 +109,7 @@ struct UpgradeTests {
     func package(_ setting: Setting) async throws {
         try Skip.unlessInstalled("dpkg-deb")
         try await Mesh.with(setting) { mesh in
-            // It comes first on the PATH, and owns the mesh's directory.
+            // This stand-in for dpkg comes first on the PATH, and claims to own the mesh's directory.
             let standIn = """
                 #!/bin/sh
                 [ "$1" = --search ] && exit 0

@@ -1,4 +1,4 @@
-// What compose files and manifests say of volumes, configs and names, with programs that look.
+// Volumes, configs and names from compose files and manifests, as real programs see them.
 
 import Foundation
 import Testing

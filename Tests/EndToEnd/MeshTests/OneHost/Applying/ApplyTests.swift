@@ -12,7 +12,7 @@ struct ApplyTests {
                 + lines.map { $0 + "\n" }.joined(), to: name + ".yaml")
     }
 
-    /// What `mesh ps` says of one workload; nil where it isn't kept.
+    /// A workload's row in `mesh ps`; nil if it isn't managed.
     private func kept(_ name: String, _ mesh: Mesh) async throws -> JSON? {
         let answer = try await mesh.host("mesh", "ps", "--json")
         return try JSON(parsing: answer.output)["workloads"].list.first {
@@ -44,7 +44,7 @@ struct ApplyTests {
                 "curl", "-sS", "--retry", "5", "--retry-connrefused", "http://web.mesh:8080/web.yaml",
             ]
             let client = try await mesh.run("client", calls: ["web"], command: page)
-            // It began in its file's directory.
+            // The program started in its file's directory.
             #expect(client.output.contains("workload: web"), "\(client)")
 
             let first = try await process("web", mesh)
@@ -81,7 +81,7 @@ struct ApplyTests {
         "a runner that was killed is started again by what it keeps, and goes on with its work",
         arguments: Setting.pairs)
     func runnerIsKilled(_ setting: Setting) async throws {
-        // There the service manager does it.
+        // With systemd, the service manager does this.
         guard access("/run/systemd/system", F_OK) != 0 else { return }
         try await Mesh.with(setting) { mesh in
             let file = try config(mesh, "web", "command: [sh, -c, \"echo run >>runs; exec sleep 1000\"]")

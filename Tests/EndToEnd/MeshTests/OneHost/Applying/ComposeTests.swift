@@ -122,7 +122,7 @@ struct ComposeTests {
         }
     }
 
-    /// What volumes hold outlives their workloads, and can be taken away and brought back.
+    /// The data in volumes outlives their workloads, and can be backed up and restored.
     private func backUp(_ mesh: Mesh) async throws {
         let backup = try await mesh.host("mesh", "volume", "backup", "shop/pg", "pg.tar.gz")
         #expect(backup.isSuccess, "\(backup)")

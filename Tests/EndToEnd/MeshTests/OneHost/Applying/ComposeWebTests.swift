@@ -1,4 +1,4 @@
-// What most people put on a server: a page in PHP, its database, and a proxy with a certificate in front.
+// A typical server: a page in PHP, its database, and a proxy with a certificate in front.
 
 import Foundation
 import Testing
@@ -77,7 +77,7 @@ struct ComposeWebTests {
                 ComposeWebTests.file(
                     mesh.datapath, port: port, user: maker.hasIdentities ? "www-data" : "\"33:33\""),
                 to: "shop/compose.yaml")
-            // What stands in for Traefik's labels is in the plan, ready to be copied.
+            // The replacement for Traefik's labels is in the plan, ready to be copied.
             try mesh.write("", to: "shop/Caddyfile")
             let plan = try await mesh.host("mesh", "plan", file)
             let site = try #require(plan.output.range(of: "localhost {"), "\(plan)")

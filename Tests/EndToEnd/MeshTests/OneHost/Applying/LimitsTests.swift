@@ -12,7 +12,7 @@ struct LimitsTests {
             .filter { access($0 + "/cgroup.procs", W_OK) == 0 }
         let groups = Nest.trees.map { "\($0)/mesh-tests-\(getpid())-\(UInt32.random(in: 0 ... .max))" }
 
-        /// Words that run a command in them.
+        /// The prefix that runs a command in these groups.
         var words: [String] {
             let enter = groups.map { "mkdir -p \($0) && echo $$ >\($0)/cgroup.procs" } + ["exec \"$@\""]
             return ["sh", "-c", enter.joined(separator: " && "), "sh"]

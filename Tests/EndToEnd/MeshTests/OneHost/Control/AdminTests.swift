@@ -1,4 +1,4 @@
-// What operators see: admin sockets, metrics, and the `mesh` command.
+// The operator's view: admin sockets, metrics, and the `mesh` command.
 
 import Foundation
 import Glibc

@@ -1,4 +1,4 @@
-// What a program without a terminal says, in files of its own: `log: 10mb` and `mesh logs`.
+// The output of a program without a terminal, in files of its own: `log: 10mb` and `mesh logs`.
 
 import Foundation
 import Glibc

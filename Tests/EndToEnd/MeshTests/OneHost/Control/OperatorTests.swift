@@ -1,4 +1,4 @@
-// What operators do to sidecars that work: ping, drill, top, bundle, and shell completion.
+// Operators' commands on running sidecars: ping, drill, top, bundle, and shell completion.
 
 import Foundation
 import Glibc

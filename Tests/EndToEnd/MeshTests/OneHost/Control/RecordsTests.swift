@@ -1,4 +1,4 @@
-// What both sidecars write down, checked, joined and drawn by the `mesh` command.
+// Both sidecars' records, checked, joined and drawn by the `mesh` command.
 
 import Foundation
 import Glibc
@@ -105,7 +105,7 @@ struct RecordsTests {
                 #expect(outcome.ending == .exited(1), "\(outcome)")
                 #expect(outcome.output.contains("copy.jsonl:\(place): "), "\(outcome)")
             }
-            // Its sidecar runs, and knows how many lines it wrote.
+            // The workload's sidecar runs, and knows how many lines it wrote.
             try mesh.write(
                 lines.dropLast().joined(separator: "\n") + "\n", to: "\(directory)/\(name)", mode: 0o600)
             let cut = try await mesh.host("mesh", "records", "verify", "web")
@@ -150,7 +150,7 @@ struct RecordsTests {
         try await Mesh.with(setting) { mesh in
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
             let tap = try mesh.start(["mesh", "tap", "web"], as: "tap")
-            // What it tells of begins when it does.
+            // The tap shows only events after its own start.
             try await eventually("a flow on the tap, which says: \(tap.output)\(tap.error)") {
                 _ = try await mesh.run(
                     "client", calls: ["web"], command: Curl.page("http://web.mesh:8080/"))

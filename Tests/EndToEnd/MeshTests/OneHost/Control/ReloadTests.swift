@@ -1,4 +1,4 @@
-// Configuration: taken over live, refused whole, told as it is.
+// Configuration: applied live, refused as a whole, and reported accurately.
 
 import Foundation
 import Glibc
@@ -46,7 +46,7 @@ struct ReloadTests {
                     to: "client.yaml")
             }
             try client(calls: "")
-            // It asks until it gets in: the name is unknown at first, then refused, then served.
+            // The client retries until it gets in: the name is unknown at first, then refused, then served.
             let running = try mesh.launch(
                 options: ["--config", "\(mesh.work)/client.yaml"],
                 command: [
@@ -153,7 +153,7 @@ struct ReloadTests {
                     name, calls: ["web"], command: Curl.page("http://web.mesh:8080/"))
                 #expect((page.line == "the page of web") == isServed, "\(name): \(page)")
             }
-            // What the flag accepts needs what the file serves.
+            // The file must serve the port that the flag accepts.
             try mesh.write("mesh: 1\nworkload: web\nserves: [81]\n", to: "web.yaml")
             let refused = try await mesh.host("mesh", "reload", "web")
             #expect(refused.ending == .exited(2) && refused.error.contains("flags"), "\(refused)")

@@ -1,4 +1,4 @@
-// What UDP promises to programs, across two sidecars.
+// UDP's guarantees to programs, across two sidecars.
 
 import Foundation
 import Testing

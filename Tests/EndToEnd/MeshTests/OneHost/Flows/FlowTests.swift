@@ -1,4 +1,4 @@
-// What TCP promises to programs, across two sidecars.
+// TCP's guarantees to programs, across two sidecars.
 
 import Foundation
 import Glibc
@@ -130,7 +130,7 @@ struct FlowTests {
                 #expect(status["flows_open"].number == 200)
                 #expect(status["peers"].list.count == 1)
                 guard geteuid() == 0, let sidecar = status["sidecar_pid"].number else { continue }
-                // None where they meet by a unix socket.
+                // There is no TCP connection if the sidecars use a unix socket.
                 #expect(Sockets.connections(of: sidecar).count <= 1)
             }
             try input.fileHandleForWriting.close()
@@ -143,7 +143,7 @@ struct FlowTests {
 }
 
 extension Mesh {
-    /// One of the tests' own servers on port 7000, which takes calls of `client`.
+    /// Starts one of the tests' own servers on port 7000, which takes calls of `client`.
     func peer(_ source: String, accepts: [String] = ["client"]) throws -> Running {
         try Skip.unlessInstalled("/usr/bin/python3")
         return try launch("server", serves: ["7000"], accepts: accepts, command: python("server", source))

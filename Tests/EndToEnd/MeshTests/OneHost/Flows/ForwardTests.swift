@@ -37,7 +37,7 @@ struct ForwardTests {
             #expect(try await command.outcome().ending == .killed(SIGINT))
             // The port is free at once.
             let (again, _) = try await forward(mesh, "\(port):web:8080")
-            // So it is after an end that gives no time to tidy up.
+            // The port is also free after a kill, which leaves no time to clean up.
             again.process.signal(SIGKILL)
             _ = try await again.outcome()
             try await eventually("the end of what it had started") { mesh.instanceDirectories.count == 1 }

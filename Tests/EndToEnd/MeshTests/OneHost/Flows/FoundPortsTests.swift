@@ -10,7 +10,7 @@ struct FoundPortsTests {
         arguments: Setting.all)
     func found(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            // One at once, one after a second, and one for nobody else.
+            // The program opens one port at once, one after a second, and one for itself only.
             let script = """
                 import http.server, threading, time
                 def serve(address, port):

@@ -104,6 +104,6 @@ struct InstanceTests {
 }
 
 extension Running {
-    /// How many its client has made.
+    /// The number of calls that the client has made.
     fileprivate var calls: Int { output.split(separator: "\n").count { $0.hasSuffix(" done") } }
 }

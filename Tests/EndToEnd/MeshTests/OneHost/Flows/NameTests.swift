@@ -20,7 +20,7 @@ struct NameTests {
                 #expect(words.count == 3 && words[1] == "\(name).mesh", "\(seen)")
                 if let address = words.first { addresses[name, default: []].insert(address) }
             }
-            // One address an identity, whichever instance of it calls.
+            // Each identity has one address, whichever of its instances calls.
             #expect(addresses["one"]?.count == 1 && addresses["two"]?.count == 1, "\(addresses)")
             #expect(addresses["one"] != addresses["two"])
             let half = setting.datapath == .veth ? "198.18." : "198.19."
@@ -90,7 +90,7 @@ struct NameTests {
             #expect(lines[1] == lines[0], "\(outcome)")
             #expect(lines[2] == "myself", "\(outcome)")
             #expect(lines[3] == lines[0], "\(outcome)")
-            // It never entered the mesh.
+            // The connection never entered the mesh.
             #expect(mesh.records(of: "me").isEmpty)
         }
     }

@@ -1,4 +1,4 @@
-// What programs expect of the network that they have on a host, with the default range of addresses.
+// The network behaviour that programs expect from a host, with the default range of addresses.
 
 import Foundation
 import Testing

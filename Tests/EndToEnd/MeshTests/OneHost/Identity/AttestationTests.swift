@@ -1,4 +1,4 @@
-// What certificates say of the program that runs.
+// The certificates' statements about the running program.
 
 import Foundation
 import Glibc

@@ -90,7 +90,7 @@ extension Mesh {
         return (server, client)
     }
 
-    /// Ends the client's flows in order; what it said of them.
+    /// Ends the client's flows cleanly, and returns its report.
     func stop(_ client: Running) async throws -> Outcome {
         try write("", to: "stop")
         return try await client.outcome()
@@ -108,7 +108,7 @@ extension Mesh {
         records(of: workload).filter { $0["event"].text == "close" }
     }
 
-    /// What a `mesh` command says, which must succeed.
+    /// The output of a `mesh` command, which must succeed.
     @discardableResult
     func order(_ words: String...) async throws -> String {
         let outcome = try await start(["mesh"] + words, as: "mesh").outcome()

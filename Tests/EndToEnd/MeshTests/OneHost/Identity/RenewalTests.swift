@@ -46,7 +46,7 @@ struct RenewalTests {
         }
     }
 
-    /// Nobody launches anything: what needs a certificate has a node started.
+    /// Kills the node. No launch follows: a sidecar that needs a certificate has a new node started.
     private func killNode(_ mesh: Mesh, _ workloads: [Running]) async throws {
         let node = try #require(mesh.nodeProcessID())
         kill(pid_t(node), SIGKILL)

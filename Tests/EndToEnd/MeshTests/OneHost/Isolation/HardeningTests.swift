@@ -1,4 +1,4 @@
-// What an attacker finds who has taken a process of the mesh over, or looks at it from outside.
+// The view of an attacker who has taken a process of the mesh over, or looks at it from outside.
 
 import Foundation
 import Glibc
@@ -36,7 +36,7 @@ struct HardeningTests {
                 let limits = ProcessFile.read("/proc/\(process)/limits")
                 #expect(limits.contains(#/Max core file size +0 +0 /#), "\(name)")
             }
-            // What can't be traced belongs to the root of its user namespace: of the host's, for these.
+            // An untraceable process's files belong to the root of its user namespace: here, the host's root.
             for process in [node, issuer] {
                 var status = stat()
                 #expect(stat("/proc/\(process)/mem", &status) == 0 && status.st_uid == 0)
@@ -70,7 +70,7 @@ struct HardeningTests {
             let sidecar = try #require(try await client.status()["sidecar_pid"].number)
             let memory = ProcessMemory(sidecar)
             #expect((ProcessFile.read("/proc/\(sidecar)/status").firstMatch(of: /VmLck:\s+(\d+)/)?.1) != "0")
-            // Its static key and its signing key.
+            // The sidecar's static key and its signing key.
             let secrets = memory.secrets()
             try #require(secrets.count >= 2)
             for secret in secrets {

@@ -1,4 +1,4 @@
-// What a program can't do from behind its sidecar, root inside too.
+// The restrictions on a program behind its sidecar, even if it is root inside.
 
 import Foundation
 import Glibc

@@ -60,7 +60,7 @@ struct EndingTests {
     @Test("children that a program leaves behind end with it", arguments: Setting.otherPairs)
     func children(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            // One in its own session, one that ignores what can be ignored, one whose parent is gone.
+            // A child in its own session, one that ignores what can be ignored, one whose parent is gone.
             let script = """
                 sleep 300 &
                 setsid sleep 301 &

@@ -17,7 +17,7 @@ struct NodeEndTests {
                 let outcome = try await launch.outcome()
                 #expect(outcome.isSuccess, "killed after \(delay) ms: \(outcome)")
             }
-            // One that is killed behind the last launch leaves its sockets to the next node.
+            // A node that is killed after the last launch leaves its sockets to the next node.
             #expect(try await mesh.run(command: ["true"]).isSuccess)
         }
     }
@@ -52,7 +52,7 @@ struct NodeEndTests {
                 ["sh", "-c", poor], as: "poor", environment: ["SECRET": "x", "FAKETIME": "-1y"]
             ).outcome()
             #expect(first.isSuccess, "\(first)")
-            // What an ordinary user can't raise again, the next launch replaces.
+            // The next launch replaces a node whose limits an ordinary user can't raise again.
             #expect(try await mesh.run(command: ["true"]).isSuccess)
             let node = try #require(mesh.nodeProcess())
             let variables = ProcessFile.read("/proc/\(node)/environ").split(separator: "\0")

@@ -1,4 +1,4 @@
-// What goes on when one of the mesh's own processes dies.
+// The parts that keep working when one of the mesh's own processes dies.
 
 import Foundation
 import Glibc
@@ -273,7 +273,7 @@ extension Running {
 }
 
 extension Running {
-    /// Of its certificate; a renewal has another.
+    /// The serial number of the certificate; a renewal changes it.
     fileprivate func serial() async throws -> String {
         try await status()["certificate"]["serial"].description
     }

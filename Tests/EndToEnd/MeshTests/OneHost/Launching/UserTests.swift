@@ -1,4 +1,4 @@
-// Whom a program runs as.
+// The user that a program runs as.
 
 import Foundation
 import Glibc

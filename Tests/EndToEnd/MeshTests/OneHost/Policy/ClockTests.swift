@@ -28,7 +28,7 @@ struct ClockTests {
             let before = try await self.caller(mesh)
 
             try clock.set("-1d")
-            // Its next word to its peer is due within ten seconds.
+            // The sidecar's next message to its peer is due within ten seconds.
             try await eventually("the step in the log") { mesh.sidecarLogs.contains("the clock stepped") }
             try await caller.goesOn()
             let renewal = try await mesh.host("mesh", "identity", "renew", "caller")

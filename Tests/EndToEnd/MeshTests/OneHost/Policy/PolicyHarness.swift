@@ -32,7 +32,7 @@ extension Mesh {
         return try JSON(parsing: outcome.output.isEmpty ? "null" : outcome.output)
     }
 
-    /// What a caller's and a callee's sidecar have on record of how a flow between them ended.
+    /// The reasons for a flow's end that the caller's and the callee's sidecars have recorded.
     func reasons(from caller: String, to callee: String) async throws -> Set<String> {
         let (ours, theirs) = try await closedFlow(from: caller, to: callee)
         return Set([ours["reason"].text ?? "?", theirs["reason"].text ?? "?"])

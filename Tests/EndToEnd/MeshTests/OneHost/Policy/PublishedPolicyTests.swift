@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Published ports under a policy", .scheduled)
 struct PublishedPolicyTests {
-    /// Of every namespace.
+    /// The records of every namespace.
     private func records(of mesh: Mesh) -> [JSON] {
         let directory = mesh.state + "/records"
         let files = FileManager.default.enumerator(atPath: directory)?.compactMap { $0 as? String } ?? []

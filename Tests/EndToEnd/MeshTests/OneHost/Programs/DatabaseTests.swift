@@ -112,7 +112,7 @@ enum Postgres {
 
     static func path(_ mesh: Mesh) -> String { "\(directory):\(mesh.bin):\(Installed.searchPath)" }
 
-    /// Never root: as its own makers demand.
+    /// PostgreSQL refuses to run as root.
     private static func become(_ mesh: Mesh) -> [String] {
         mesh.person.uid == 0 ? ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"] : []
     }

@@ -11,7 +11,7 @@ struct ExecTests {
         arguments: Setting.all)
     func place(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            // What the kernel says of the workload's own program, and of one by order.
+            // The kernel's view of the workload's own program, and of one that `mesh exec` starts.
             let look = """
                 readlink /proc/self/ns/user /proc/self/ns/mnt /proc/self/ns/net /proc/self/ns/pid
                 grep -E '^(Uid|Gid|Cap|NoNewPrivs|SigBlk|SigIgn)' /proc/self/status
@@ -27,7 +27,7 @@ struct ExecTests {
             let changed = try await mesh.host(
                 "mesh", "exec", "-e", "OWN=changed", "--workdir", "/usr", "web", "sh", "-c", "pwd; echo $OWN")
             #expect(changed.output == "/usr\nchanged\n", "\(changed)")
-            // It can't be looked at before it is the program, nor reach what started it.
+            // The new process can't be inspected before it becomes the program, nor reach the process that started it.
             let above = try await mesh.host("mesh", "exec", "web", "cat", "/proc/1/environ")
             #expect(above.ending == .exited(1) && above.output.isEmpty, "\(above)")
         }

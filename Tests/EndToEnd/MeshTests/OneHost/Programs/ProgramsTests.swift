@@ -43,7 +43,7 @@ struct ProgramsTests {
             #expect(all.output.contains("worker | mail in") && all.output.contains("once | done\n"), "\(all)")
             #expect(all.error.contains("mesh: once ended with exit code 4"), "\(all)")
 
-            // One of them ends, and no other notices.
+            // A program ends, and no other notices.
             let before = try await mesh.host("mesh", "exec", "shop", "pgrep", "-f", "http.server")
             #expect(try await mesh.host("mesh", "exec", "shop", "pkill", "sleep").isSuccess)
             try await eventually("the worker's second run") {
@@ -111,7 +111,7 @@ struct ProgramsTests {
                 "client", calls: ["shop"],
                 command: ["curl", "-sS", "--retry", "9", "--retry-connrefused", "http://shop.mesh:8080/page"])
             #expect(page.output == "from pod\n", "\(page)")
-            // One network, two trees of files.
+            // The programs share a network, and have separate file trees.
             let beside = try await mesh.host(
                 "mesh", "exec", "shop", "curl", "-sS", "http://127.0.0.1:8080/page")
             #expect(beside.output == "from pod\n", "\(beside)")

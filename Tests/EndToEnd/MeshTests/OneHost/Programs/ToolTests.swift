@@ -37,7 +37,7 @@ struct ToolTests {
                     command: ["iperf3", "-c", "speed.mesh", "-P", "3", "-n", "8M", "-J"] + direction)
                 #expect(run.isSuccess, "\(run)")
                 let sums = try JSON(parsing: run.output)["end"]
-                // It asks for the receiver's count as soon as all is sent, and not once all is there.
+                // iperf3 asks for the receiver's count as soon as all is sent, and not once all is there.
                 #expect((sums["sum_sent"]["bytes"].number ?? 0) >= 8 << 20, "\(sums)")
                 #expect((sums["sum_received"]["bytes"].number ?? 0) > 0, "\(sums)")
             }

@@ -39,7 +39,7 @@ struct WebTests {
                 """
             let page = try await mesh.run("client", calls: ["web"], command: mesh.python("client", client))
             #expect(page.line == "from python", "\(page)")
-            // What it logs of its caller is an address of the mesh, and not a loopback one.
+            // The server logs a mesh address for its caller, and not a loopback one.
             #expect(server.error.contains("198.1"), "\(server.error)")
         }
     }

@@ -14,7 +14,7 @@ struct WireClientTests {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessPython("cryptography")
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
-            // Its user may not be able to read the checkout.
+            // The client's user may not be able to read the checkout.
             let client = try mesh.write(String(contentsOfFile: Self.client, encoding: .utf8), to: "client.py")
             func fetch(as name: String, ciphers: String = "1") async throws -> Outcome {
                 try await mesh.host(
