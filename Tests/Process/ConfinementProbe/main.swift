@@ -1,5 +1,5 @@
-// `ConfinementProbe ROLE|none` closes a child of itself in for each attempt, as that process
-// closes itself in, and says what became of it: `NAME allowed`, `denied`, `killed`, or `open` without a filter.
+// `ConfinementProbe ROLE|none` confines a child for each attempt, as that process
+// confines itself, and says what became of it: `NAME allowed`, `denied`, `killed`, or `open` without a filter.
 
 import CLinuxShims
 import ConfinementAttack

@@ -2,7 +2,7 @@ import Foundation
 import Glibc
 import Testing
 
-/// Which attempts succeed in a process that is closed in as the real ones are, by their own code.
+/// Which attempts succeed in a process that is confined as the real ones are, by their own code.
 @Suite("Sidecar, node and issuer are closed in")
 struct ConfinementTests {
     private func attempts(as role: String) throws -> [String: String] {
@@ -40,7 +40,7 @@ struct ConfinementTests {
         }
     }
 
-    /// What every one of them may do.
+    /// The attempts that are allowed for all of these processes.
     private static let ordinary: Set<String> = ["thread", "read", "memory"]
     /// Refused to all: code made from data, other processes, other users' rights, other families' sockets.
     private static let refused: Set<String> = [

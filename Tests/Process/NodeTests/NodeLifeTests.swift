@@ -75,7 +75,7 @@ struct NodeLifeTests {
         let status = try RawClient(node.paths.topicsSocket)
         let idle = try NodeProcess()
         let other = try idle.start()
-        // The one beside it shows that the time has come.
+        // The other node's end shows that enough time has passed.
         #expect(eventually { !other.isRunning })
         status.send(frame: ClientMessage.status.encoded())
         #expect(status.frame() != nil)
@@ -114,7 +114,7 @@ struct NodeLifeTests {
         let second = try TestClient(node, "db")
         #expect(second.line("certificate") != nil)
         #expect(eventually { node.log.contains("issuer ended with status 9") })
-        // The next one knows whose the names are.
+        // The next node knows the owners of the names.
         let rival = try TestClient(node, "web", "--serve", "--config", "other")
         #expect(rival.line("failed")?.contains("runs already") == true)
         first.kill9()

@@ -5,7 +5,7 @@ import Glibc
 import Testing
 import Workloads
 
-/// One node's directories, and its processes. Each test has its own; nothing of the user's is touched.
+/// A node's directories, and its processes. Each test has its own; nothing of the user's is touched.
 final class NodeProcess {
     let root: String
     let paths: MeshPaths
@@ -66,7 +66,7 @@ final class NodeProcess {
     var log: String { (try? String(contentsOfFile: paths.nodeLog, encoding: .utf8)) ?? "" }
 }
 
-/// Asks again and again until it is so. False after 20 s, which is a failure and never a measurement.
+/// Polls until the condition holds. False after 20 s, which is a failure and never a measurement.
 func eventually(_ condition: () throws -> Bool) rethrows -> Bool {
     let deadline = ContinuousClock.now + .seconds(20)
     while ContinuousClock.now < deadline {

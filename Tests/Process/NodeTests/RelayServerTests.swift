@@ -44,7 +44,7 @@ struct RelayServerTests {
                 if number == 3 { desk.use(.off) }
                 told.append(false)
                 desk.pass(ends[0], try flight())
-                // Its end is seen at once where it was refused.
+                // A refused connection is seen as closed at once.
                 var byte: UInt8 = 0
                 let isOpen = recv(ends[1], &byte, 1, Int32(MSG_DONTWAIT)) < 0
                 #expect(isOpen == told[number])

@@ -6,13 +6,13 @@ import Testing
 
 final class Subprocess {
     let processID: pid_t
-    /// What the child writes to standard error or output; -1 where nobody reads it.
+    /// The pipes from the child's standard output and error; -1 for one that isn't read.
     let output: Int32
     let error: Int32
     private let input: Int32
     private(set) var exitStatus: Int32?
 
-    /// One child at a time: nobody else's child may inherit these pipes' ends.
+    /// Children start one at a time, so that no other child inherits these pipes' ends.
     private static let lock = Mutex(())
 
     init(_ path: String, _ arguments: [String], environment: [String: String]) throws {

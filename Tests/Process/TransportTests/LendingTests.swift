@@ -10,7 +10,7 @@ import Testing
 /// Connections of workloads that go from sidecar to sidecar.
 @Suite("Sockets that are lent")
 struct LendingTests {
-    /// One end of a pair for the caller's workload, and the other for its sidecar.
+    /// A socket pair: one end for the caller's workload, and the other for its sidecar.
     private func connection() throws -> (workload: Int32, sidecar: Int32) {
         var ends: [Int32] = [-1, -1]
         try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &ends) == 0)
@@ -33,7 +33,7 @@ struct LendingTests {
                     pair.caller.openStream(open, permit: linkPermit(), end: KeptEnd()))
                 pair.calleeNotes.ends[id] = ends[index]
                 pair.caller.lend(connection.sidecar, on: id)
-                // Its number may be another's before it leaves.
+                // The descriptor's number may be reused before the socket is sent.
                 close(connection.sidecar)
             }
         }

@@ -59,14 +59,14 @@ func linkPermit(_ gate: DecisionGate = DecisionGate()) throws -> FlowPermit {
             .permit(for: .allow("a test")))
 }
 
-/// What a link told, in order.
+/// The events that a link reported, in order.
 final class LinkNotes: PeerLinkDelegate {
     var established: [SessionPeer] = []
     var renewed: [SessionPeer] = []
     var opened: [(StreamID, FlowOpen)] = []
     var frames: [ControlFrame] = []
     var closed: [(CloseReason, String)] = []
-    /// What inbound streams are attached to; others stay as they are.
+    /// The ends that inbound streams are attached to; others stay as they are.
     var ends: [StreamID: any StreamEnd] = [:]
 
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) { established.append(peer) }
@@ -111,7 +111,7 @@ final class KeptEnd: StreamEnd, @unchecked Sendable {
     }
 }
 
-/// Whom the callee's end of a pair hears from.
+/// The listener at the callee's end of a pair.
 private final class LinkListener: SocketHandler {
     let socket: Int32
     var accepted: (Int32) -> Void = { _ in }

@@ -97,7 +97,7 @@ struct PeerLinkLoadTests {
             var numbers: [UInt8] = []
             for case .state(let message) in pair.calleeNotes.frames { numbers.append(message[0]) }
             #expect(numbers == (0..<count).map { UInt8($0 & 255) })
-            // What else is said doesn't wait for it.
+            // Other frames don't wait for the state's messages.
             #expect(pair.calleeNotes.frames.last != .calls(.ports([80])))
         }
     }
@@ -121,7 +121,7 @@ struct PeerLinkLoadTests {
         }
     }
 
-    /// What one end sent on a stream, and how it ended it.
+    /// The bytes that one end sent on a stream, and how it ended it.
     private final class Script: @unchecked Sendable {
         // Owner: the event loop.
         var sent: [[UInt8]] = [[], []]

@@ -34,7 +34,7 @@ struct PeerLinkTests {
         let answers = PingAnswers()
         try pair.run {
             for _ in 0...Limits.linkPingsMaximum { pair.caller.ping { answers.all.append($0) } }
-            // One too many.
+            // The ping beyond the limit fails.
             #expect(answers.all == [nil])
         }
         try pair.until("the answers") { answers.all.count == Limits.linkPingsMaximum + 1 }

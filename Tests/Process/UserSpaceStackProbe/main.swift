@@ -1,5 +1,5 @@
 // `UserSpaceStackProbe userland-stack DATAPATH ADDRESS` is the user-space stack's process, as mesh-sidecar runs it.
-// `UserSpaceStackProbe attack none|sandbox|filter DATAPATH ADDRESS` closes itself in as that process does, as far
+// `UserSpaceStackProbe attack none|sandbox|filter DATAPATH ADDRESS` confines itself as that process does, as far
 // as said, and tries to get out; ADDRESS is one in its parent's memory.
 
 import CLinuxShims

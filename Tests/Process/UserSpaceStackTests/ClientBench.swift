@@ -56,7 +56,7 @@ final class ClientBench {
         return (try? group.next().submit { client.value.isRunning }.wait()) ?? false
     }
 
-    /// Kills the process as a fault of its own would end it.
+    /// Kills the process, as a crash would.
     func killProcess() {
         starter.kill()
     }

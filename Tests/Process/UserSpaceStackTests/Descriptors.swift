@@ -7,7 +7,7 @@ extension Int32 {
         return poll(&wait, 1, 10_000) == 1
     }
 
-    /// What comes first, as text; empty at the end.
+    /// The first bytes that arrive, as text; empty at the end.
     func text() -> String {
         guard waitForData() else { return "nothing" }
         var buffer = [UInt8](repeating: 0, count: 65_536)

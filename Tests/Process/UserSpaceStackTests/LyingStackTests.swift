@@ -3,7 +3,7 @@ import Sidecar
 import SidecarLogic
 import Testing
 
-/// What the sidecar believes of a stack that an attacker has taken over.
+/// How far the sidecar trusts a stack that an attacker has taken over.
 @Suite("A lying user-space stack", .serialized, .enabled(if: World.isPermitted, "needs user namespaces"))
 struct LyingStackTests {
     private func begin(

@@ -41,7 +41,7 @@ struct QueueTests {
         let (sender, other) = channel()
         defer { close(other) }
         let sent = block(sender)
-        // One waits already.
+        // A message is queued already.
         for number in 1..<Limits.stackQueueMaximum {
             #expect(sender.send([UInt8(truncatingIfNeeded: number)]))
         }

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("The sandbox of the user-space stack")
 struct SandboxTests {
-    /// What the probe's attack reports: name of each try, and whether it succeeded.
+    /// The report of the probe's attack: name of each try, and whether it succeeded.
     private func attack(_ extent: String, _ datapath: String) throws -> [String: Bool] {
         let secret = UnsafeMutableRawPointer.allocate(byteCount: 8, alignment: 8)
         defer { secret.deallocate() }

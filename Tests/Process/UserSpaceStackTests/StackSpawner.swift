@@ -44,7 +44,7 @@ final class StackSpawner: StackStarter, Sendable {
         waitpid(process, nil, 0)
     }
 
-    /// As a fault of its own would end it.
+    /// Kills the process, as a crash would.
     func kill() {
         let process = running.withLock { $0 }
         if process > 0 { Glibc.kill(process, SIGKILL) }
@@ -57,7 +57,7 @@ final class StackSpawner: StackStarter, Sendable {
     private func withActions(
         channel: Int32, _ spawn: (inout posix_spawn_file_actions_t, inout posix_spawnattr_t) -> Int32
     ) -> Int32 {
-        // Numbers out of the way of those that they become.
+        // Moves the descriptors to numbers that can't collide with their targets.
         let sources = [channel, tap].map { fcntl($0, F_DUPFD_CLOEXEC, 10) }
         defer { for source in sources where source >= 0 { close(source) } }
         guard !sources.contains(-1) else { return errno }

@@ -144,7 +144,7 @@ struct UserSpaceStackTests {
         #expect(flow.count(to: .max) == count)
     }
 
-    /// How much a socket like libslirp's takes that nobody reads.
+    /// The capacity of an unread socket like libslirp's.
     private static var socketCapacity: Int {
         var ends: [Int32] = [-1, -1]
         socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue), 0, &ends)

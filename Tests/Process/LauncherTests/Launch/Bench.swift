@@ -16,22 +16,22 @@ enum Caller: String, CaseIterable, CustomTestStringConvertible {
     /// Whether the tests can launch so, on this machine.
     var isPossible: Bool { self == .user || geteuid() == 0 }
 
-    /// Those that this machine allows; the others are named in the output.
+    /// The callers that this machine allows; the others are named in the output.
     static let possible: [Caller] = allCases.filter { caller in
         if !caller.isPossible { print("SKIPPED: launches as \(caller) need root") }
         return caller.isPossible
     }
 
-    /// An ordinary user's, for tests that root runs: of nobody that the host knows.
+    /// An ordinary user's id for tests that root runs; no account of the host has it.
     private static let outsiderID: uid_t = 61_234
 
-    /// What stands before a command so that it runs as this caller.
+    /// The prefix that runs a command as this caller.
     var prefix: [String] {
         guard self == .user, geteuid() == 0 else { return [] }
         return ["/usr/bin/setpriv", "--reuid=\(userID)", "--regid=\(userID)", "--clear-groups"]
     }
 
-    /// Of the user that launches.
+    /// The id of the user that launches.
     var userID: uid_t { self == .user && geteuid() == 0 ? Caller.outsiderID : geteuid() }
 
     var groupID: gid_t { self == .user && geteuid() == 0 ? Caller.outsiderID : getegid() }
@@ -65,7 +65,7 @@ final class Bench {
 
     deinit { try? FileManager.default.removeItem(at: directory) }
 
-    /// By another process: a program that this one has open for writing can't be executed, and neither can
+    /// Copies in another process: a program that this one has open for writing can't be executed, and neither can
     /// one that a process just forked from this one has.
     private static func copy(_ files: [URL], to directory: URL) throws {
         let copying = Process()
@@ -90,7 +90,7 @@ final class Bench {
         chmod(path(name), mode)
     }
 
-    /// What the sidecars wrote.
+    /// The notes that the sidecars wrote.
     func notes() -> [[String: Any]] {
         let text = (try? String(contentsOf: bin("sidecar.jsonl"), encoding: .utf8)) ?? ""
         return text.split(separator: "\n").compactMap {
@@ -147,7 +147,7 @@ final class Bench {
 
     // MARK: Leftovers
 
-    /// What is still there of the launches from here, in words; empty when all is gone.
+    /// Descriptions of the leftovers of this bench's launches; empty when all are gone.
     func leftovers() -> [String] {
         var found: [String] = []
         for process in Host.processes() {
@@ -177,7 +177,7 @@ final class Bench {
 
     /// A domain for the workloads' addresses; the stand-in for the node doesn't make one.
     static let trustBundle = localBundle(1_700_000_000)
-    /// Of another domain.
+    /// The trust bundle of another domain.
     static let otherTrustBundle = localBundle(1_600_000_000)
 
     private static func localBundle(_ seconds: Int64) -> [UInt8] {

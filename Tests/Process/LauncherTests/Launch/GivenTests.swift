@@ -2,10 +2,10 @@ import Foundation
 import Testing
 
 extension LaunchTests {
-    /// What a program is given: as without mesh.
+    /// A program inherits the same things as without mesh.
     @Suite("What is given")
     struct GivenTests {
-        /// Has a shell launch, which can make what a test can't: other bytes, and descriptors.
+        /// Launches from a shell, which can pass bytes and descriptors that a test can't.
         private func shell(_ bench: Bench, _ script: String) throws -> Finished {
             try bench.start(["--"], wrapper: ["/bin/bash", "-c", script, "bash"]).finish()
         }

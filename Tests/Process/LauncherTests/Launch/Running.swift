@@ -20,7 +20,7 @@ final class Running {
             posix_spawn_file_actions_addopen(
                 &actions, stream, file.path(percentEncoded: false), O_WRONLY | O_CREAT | O_APPEND, 0o600)
         }
-        // What other tests have open at this moment: mesh-launch would hand it on.
+        // Closes the descriptors that other tests have open, since mesh-launch would pass them on.
         for descriptor in 3..<min(4_096, Int32(sysconf(Int32(_SC_OPEN_MAX)))) {
             posix_spawn_file_actions_addclose(&actions, descriptor)
         }

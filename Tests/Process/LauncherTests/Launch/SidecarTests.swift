@@ -78,7 +78,7 @@ extension LaunchTests {
             #expect(begin["net"] as? String == network)
             #expect(begin["user"] as? String != user)
             #expect(begin["group"] as? Int == begin["pid"] as? Int)
-            // The fifth is the listing's own.
+            // The fifth descriptor belongs to the listing itself.
             #expect(
                 (begin["open"] as? [Int])?.prefix(4) == [0, 1, 2, 3] && (begin["open"] as? [Int])?.count == 5)
             #expect((begin["environment"] as? [String: String])?["NOTIFY_SOCKET"] == nil)

@@ -55,7 +55,7 @@ import Testing
         func number(_ index: Int) -> Int { (0..<4).reduce(0) { $0 | Int(message[index + $1]) << (8 * $1) } }
         let start = (16 + number(12) + 7) & ~7
         #expect(message.count == start + number(4))
-        // Its first value is the name.
+        // The body's first value is the name.
         #expect(number(start) == 12 && message[(start + 4)...].starts(with: "mesh-1.scope\0".utf8))
         let process = message.indices.filter { message[$0...].starts(with: [4, 0, 0, 0, 2, 1, 0, 0]) }
         #expect(process.count == 1 && process[0] % 4 == 0)

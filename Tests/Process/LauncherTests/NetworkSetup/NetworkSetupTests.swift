@@ -41,7 +41,7 @@ private struct ScriptedMaker: NetworkMaker {
     }
     mutating func abandon(_ space: NetworkPlan.Space) { calls.append("abandon \(space)") }
 
-    /// What was asked for, without the details.
+    /// The calls, without the details.
     var main: [String] {
         calls.filter { call in
             !["mesh", "workload", "IPv6"].contains(call) && !call.hasPrefix("set ")

@@ -95,7 +95,7 @@ struct OutputLogTests {
         #expect(content.allSatisfy { $0.count <= size && $0.last == UInt8(ascii: "\n") })
         let lines = try place.lines()
         #expect(lines.last.map { String(decoding: $0.text, as: UTF8.self) }?.contains("signal 15") == true)
-        // What is left is the newest, without a gap.
+        // The newest output remains, without a gap.
         #expect(Array(Self.joined(lines, .stdout).suffix(100)) == Array(text.suffix(100)))
     }
 

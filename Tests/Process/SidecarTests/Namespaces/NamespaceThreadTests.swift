@@ -43,7 +43,7 @@ struct NamespaceFixture {
     func waits(for condition: ([NamespaceEvent]) -> Bool) -> Bool { events.waits(condition) }
 }
 
-/// What the thread reported.
+/// The events that the thread reported.
 ///
 /// `@unchecked Sendable`: `events` is touched under `lock` only.
 final class EventLog: @unchecked Sendable {

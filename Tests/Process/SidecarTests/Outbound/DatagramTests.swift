@@ -160,7 +160,7 @@ struct DatagramTests {
             try await fixture.run { state in
                 state.inbound?.datagramsFollow(ofPort: other.port)
                 state.receiveInbound("there")
-                // One that never answered isn't opened by this.
+                // A port that never answered isn't opened by this.
                 state.inbound?.datagramsFollow(ofPort: 9)
                 state.receiveInbound("nowhere")
                 state.inbound?.datagramsFollow(ofPort: asked.port)
@@ -177,7 +177,7 @@ struct DatagramTests {
     }
 }
 
-/// What the tests look at; on the event loop only.
+/// The state that the tests inspect; on the event loop only.
 final class DatagramState: DatagramOwner {
     let callerPorts = CallerPorts { _ in false }
     let loop: any EventLoop

@@ -134,7 +134,7 @@ struct RecordFileTests {
 
     // MARK: -
 
-    /// By nobody who could sign.
+    /// Writes records with a signer that can't sign.
     private func write(_ records: [FlowRecord], to file: inout RecordFile) -> RecordFile.Outcome {
         var signer = RecordSigner(instance: InstanceID([UInt8](repeating: 1, count: 16))!, incarnation: 1)
         return file.write(records, signer: &signer, at: Now.current())

@@ -21,7 +21,7 @@ struct RecordSweeperTests {
 
         deinit { try? FileManager.default.removeItem(atPath: directory) }
 
-        /// With as many bytes on the disk, last written so many seconds ago.
+        /// Writes a file of this size on disk, last modified `age` seconds ago.
         func write(_ name: String, kibibytes: Int = 4, age: Int = 0) throws {
             let path = "\(directory)/records/\(name)"
             try FileManager.default.createDirectory(
@@ -69,7 +69,7 @@ struct RecordSweeperTests {
             removed.map(\.workload) == ["a/web", "b/job", "c/job"] && removed.map(\.instances) == [1, 1, 1])
         #expect(place.names("a/web") == [runs + ".jsonl", locked + ".jsonl"])
         #expect(place.names("b/job") == ["new.jsonl"] && place.names("c") == [])
-        // Not again for an hour, but for what the own file has no more room for.
+        // No further sweep for an hour, unless the sidecar's own file runs out of room.
         try place.write("a/web/\(gone).jsonl", age: old)
         #expect(sweeper.sweep(isUrgent: false, at: Now.current()).isEmpty)
         #expect(sweeper.sweep(isUrgent: true, at: Now.current()).count == 1)

@@ -7,10 +7,10 @@ import Transport
 
 @testable import Sidecar
 
-/// What a process of scripts may do wrong, by threads that play it.
+/// Misbehaviour of the scripts' process, which threads imitate here.
 @Suite("The client of the scripts' process")
 struct ScriptClientTests {
-    /// Each start takes the next of the plays.
+    /// Each start runs the next closure of `plays`.
     private final class Stage: ScriptStarter {
         private var plays: [@Sendable (Int32) -> Void]
         private(set) var startCount = 0

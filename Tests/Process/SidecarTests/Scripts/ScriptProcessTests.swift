@@ -9,7 +9,7 @@ import Workloads
 
 @testable import Sidecar
 
-/// The real process, closed in as under a launcher, with Debian's Lua.
+/// The real process, confined as under a launcher, with Debian's Lua.
 @Suite("The process of scripts")
 struct ScriptProcessTests {
     private final class Spawner: ScriptStarter {

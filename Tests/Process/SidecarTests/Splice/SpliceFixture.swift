@@ -20,7 +20,7 @@ final class RecordingLink: StreamLink {
     var consumedByteCount = 0
     /// Bytes that it takes before it says that it is full.
     var room = Int.max
-    /// Of each datagram.
+    /// The port of each datagram.
     var ports: [UInt16?] = []
 
     func write(_ bytes: ByteBuffer, on stream: StreamID) -> Bool {
@@ -37,7 +37,7 @@ final class RecordingLink: StreamLink {
     func send(_ frame: ControlFrame) {}
 }
 
-/// What the test looks at; on the event loop only.
+/// The state that the test inspects; on the event loop only.
 final class SpliceState: FlowOwner {
     let link = RecordingLink()
     let events: SocketEvents
@@ -58,7 +58,7 @@ final class SpliceState: FlowOwner {
     func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { ended = reason }
 }
 
-/// A state with an event loop of its own, on which alone it is looked at.
+/// A state with its own event loop, which is the only place where it is accessed.
 struct OnLoop<State> {
     private let group: MultiThreadedEventLoopGroup
     private let state: NIOLoopBound<State>

@@ -30,7 +30,7 @@ struct StateDiskTests {
             #expect(throws: StateDirectoryError.self) { try StateDirectory(path: path) }
             first = nil
             #expect(throws: Never.self) { try StateDirectory(path: path) }
-            // What others may read is closed to them before anything is written.
+            // A directory that others may read is closed to them before anything is written.
             chmod(path, 0o755)
             _ = try StateDirectory(path: path)
             #expect(stat(path, &status) == 0 && status.st_mode & 0o777 == 0o700)
@@ -165,7 +165,7 @@ struct StateDiskTests {
     }
 }
 
-/// What the event loop is in the sidecar.
+/// Stands in for the sidecar's event loop.
 private struct DiskOwner {
     static let now = MonotonicTime(nanoseconds: 1_000_000_000)
 
