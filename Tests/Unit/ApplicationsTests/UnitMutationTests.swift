@@ -27,7 +27,7 @@ import Testing
         "#!/bin/sh\n### BEGIN INIT INFO\n# Provides: a\n### END INIT INFO\n",
     ].map { Array($0.utf8) }
 
-    /// What is read has a command, and what isn't is said of a line that is there.
+    /// An accepted unit has a command, and a refusal names a line that exists.
     private static let property: Mutations.Property = (
         "applications",
         { bytes in

@@ -3,7 +3,7 @@ import SeededInput
 
 @testable import Rendezvous
 
-/// Nodes of the hash table on a simulated internet: datagrams take some time, some are lost, and some nodes lie.
+/// Nodes of the DHT on a simulated internet: datagrams take some time, some are lost, and some nodes lie.
 struct TableWorld {
     enum Character { case honest, silent, liar }
 
@@ -26,7 +26,7 @@ struct TableWorld {
     private var order: [UInt64] = []
     private(set) var now = MonotonicTime(nanoseconds: 0)
     var numbers: SeededNumbers
-    /// In a thousand.
+    /// Lost datagrams per thousand.
     var loss = 0
     private(set) var found: [Int: [DHTKey: Set<DHTEndpoint>]] = [:]
     private(set) var ended: [Int: [(key: DHTKey, outcome: DHTNode.Outcome, at: MonotonicTime)]] = [:]
@@ -113,7 +113,7 @@ struct TableWorld {
         }
     }
 
-    /// Names nodes that don't exist, right beside the key, and peers that nobody is.
+    /// Names nodes that don't exist, right beside the key, and made-up peers.
     private mutating func lie(_ index: Int, _ event: Event) {
         guard let message = DHTMessage(event.datagram), case .question(let question, _, _) = message.content
         else {

@@ -47,7 +47,7 @@ import Workloads
             guard case .failed(let instance) = host.progress(web).state else { throw Failure() }
             #expect(instance.slot == first)
         }
-        // One of the others that ends starts again as it was.
+        // Another instance that ends restarts with its old version.
         host.end(second, .killed(signal: 9))
         host.run(for: .milliseconds(200))
         #expect(

@@ -72,7 +72,7 @@ import Workloads
         let end: [InstanceSupervisor.Order] =
             restarts ? [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)] : []
         #expect(orders == [.abandonCheck(InstanceSupervisorTests.web)] + end)
-        // What an earlier process's check says is nobody's.
+        // The result of an earlier process's check is ignored.
         #expect(supervisor.checked(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
         guard restarts else {
             #expect(supervisor.kept[InstanceSupervisorTests.web]?.report(at: now).state == .running)

@@ -45,7 +45,7 @@ import Workloads
         #expect(pauses.prefix(4) == [100, 200, 400, 800] && pauses.suffix(3) == [60_000, 60_000, 60_000])
         let report = try #require(supervisor.kept[InstanceSupervisorTests.web]).report(at: now)
         #expect(report.restarts == 14 && report.lastEnd == "exit code 1: no" && report.process == 11)
-        // One that has run for a minute is no longer one that ends at once.
+        // A program that has run for a minute no longer counts as crashing at its start.
         now = now + .seconds(60)
         _ = supervisor.ended(InstanceSupervisorTests.web, .killed(signal: 11), at: now)
         #expect(supervisor.next == now + .milliseconds(100))

@@ -44,7 +44,7 @@ import Workloads
         #expect(later.next == nil)
     }
 
-    /// One that runs as process 10, by its schedule.
+    /// A supervisor whose workload runs as process 10, by its schedule.
     private static func running(_ overlap: Schedule.Overlap) throws -> InstanceSupervisor {
         var supervisor = InstanceSupervisor()
         #expect(supervisor.keep(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin) == [])
@@ -61,7 +61,7 @@ import Workloads
         let begin = TimetableTests.begin
         let web = TimetableTests.web
         #expect(supervisor.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], true))
-        // What runs goes on by the spec that it began with.
+        // A running instance goes on by the spec that it began with.
         var changed = try TimetableTests.spec(.forbid)
         changed.configuration = [2]
         #expect(supervisor.keep(changed, by: InstanceSupervisorTests.placement, at: begin) == [])

@@ -24,7 +24,7 @@ import Testing
         #expect(watch.usages.isEmpty)
         watch.note(web, 10, ProcessUsage(ticks: 10 * second, memory: 7), at: start + .seconds(10))
         #expect(watch.usages[web]?.processors == 500 && watch.usages[web]?.memory == 7)
-        // What lies further back counts no more.
+        // Older samples no longer count.
         watch.note(web, 10, ProcessUsage(ticks: 10 * second, memory: 7), at: start + .seconds(20))
         #expect(watch.usages[web]?.processors == 0)
         watch.note(web, 11, ProcessUsage(ticks: second, memory: 7), at: start + .seconds(25))

@@ -1,6 +1,6 @@
 import Testing
 
-/// Who may import whom: mains → shells → SidecarProtocol and ReplicatedState, which don't know each other →
+/// The allowed imports: mains → shells → SidecarProtocol and ReplicatedState, which don't know each other →
 /// Primitives. CSodium and CCrypto are for Crypto/ alone.
 @Suite("Imports")
 struct ImportTests {
@@ -20,7 +20,7 @@ struct ImportTests {
         "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/",
     ]
 
-    /// What each directory may import; a longer prefix stands before the shorter one that contains it.
+    /// The modules that each directory may import; a longer prefix stands before the shorter one that contains it.
     static let rules: [(prefix: String, allowed: Set<String>)] = [
         ("Sources/Primitives/", []),
         ("Sources/Overlay/", ["Primitives"]),

@@ -108,7 +108,7 @@ final class FakeSidecar: Sendable {
     private let listener: Int32
     private let requests = Mutex<[(path: String, body: [UInt8])]>([])
 
-    /// What was asked, in its order: `GET /status`.
+    /// The requests, in order, such as `GET /status`.
     var asked: [String] { requests.withLock { $0.map(\.path) } }
 
     func body(of request: String) -> [UInt8]? {

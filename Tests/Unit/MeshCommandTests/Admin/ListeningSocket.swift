@@ -2,7 +2,7 @@ import Glibc
 
 @testable import HostSupport
 
-/// A unix socket that is listened on, and at first by nobody answered: the kernel accepts.
+/// A listening unix socket that nothing serves at first; the kernel still accepts connections.
 func listeningSocket(_ path: String) throws -> Int32 {
     let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     var address = sockaddr_un()

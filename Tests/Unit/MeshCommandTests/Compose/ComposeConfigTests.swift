@@ -13,7 +13,7 @@ struct ComposeConfigTests {
         var error: String?
     }
 
-    /// What docker-compose 1.29 does otherwise than its successor, whose reading is taken here.
+    /// Files that docker-compose 1.29 reads differently from its successor, whose reading is taken here.
     private static let differences = [
         "omniroute.yaml": "it replaces no variable in the default of another one",
         "erpnext-v16.yaml": "it leaves $$ as it is in the default of a variable",

@@ -41,7 +41,7 @@ import Workloads
         "include: [b.yaml]\nservices: !reset\n", "A=1\nexport B=\"$A\\n\" # c\nC='d'\n",
     ].map { Array($0.utf8) }
 
-    /// What is planned can be printed and read again, and what isn't is said of a line that is there.
+    /// A plan can be printed and read again, and a refusal names a line that exists.
     private static let property: Mutations.Property = (
         "compose",
         { bytes in

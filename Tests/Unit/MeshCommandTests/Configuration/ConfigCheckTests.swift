@@ -8,7 +8,7 @@ import Workloads
 @testable import MeshCommand
 
 @Suite struct ConfigCheckTests {
-    /// What `mesh config check` says of a file with this text.
+    /// The output of `mesh config check` for a file with this text.
     private func check(_ text: String, _ options: String...) throws -> CommandOutput {
         let file = FileManager.default.temporaryDirectory.appending(path: "\(UUID().uuidString).yaml")
         try text.write(to: file, atomically: true, encoding: .utf8)

@@ -39,7 +39,7 @@ struct VolumeCopiesTests {
             (hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 10, runs: true), true),
         ])
         #expect(running.all.map(\.host) == ["b", "a"] && running.all[0].usedAt == now)
-        // Its host died, and another copy was in use after that began there.
+        // The running copy's host died, and another copy was in use after that run began.
         let dead = copies(
             [(hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 80_000, runs: true), false)],
             seen: ["b": 99_000])
@@ -100,7 +100,7 @@ struct VolumeCopiesTests {
         ])
         #expect(known.all.map(\.host) == ["b", "d", "c", "a"])
         #expect(known.successor(of: "b", isCopied: true)?.host == "d")
-        // What a failed move has left is used only by a person's word.
+        // A copy that a failed move has left is used only if the user says so.
         #expect(known.successor(of: "b", isCopied: false) == nil)
     }
 

@@ -47,7 +47,7 @@ struct RecordFixture {
 
     static func file(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
 
-    /// Some that differ.
+    /// Distinct records.
     static func some(_ count: Int) -> [RecordFixture] {
         (0..<count).map { RecordFixture(time: "2026-01-01T00:00:0\($0 % 10).000Z", sent: $0) }
     }

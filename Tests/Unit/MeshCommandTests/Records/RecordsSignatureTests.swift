@@ -62,7 +62,7 @@ private struct SignedSeries {
                 + #""signature":"\#(statement.signature(by: credential.signingKey).hex)""#)
     }
 
-    /// What a sidecar leaves that ended in order.
+    /// The series of a sidecar that shut down cleanly.
     static func whole(_ count: Int = 5) -> SignedSeries {
         var series = SignedSeries()
         series.sign(.begin)

@@ -57,7 +57,7 @@ import Testing
     func conventions() {
         for command in HelpTests.commands where command.configuration.subcommands.isEmpty {
             let help = Mesh.helpMessage(for: command, columns: 100)
-            // What compile and print write is a format already, and what exec and run write is their program's.
+            // The output of compile and print has a format already, and that of exec and run is their program's.
             if ["ConfigCompile", "ConfigCompileNode", "ConfigPrint", "Exec", "Run"].contains("\(command)") {
                 continue
             }

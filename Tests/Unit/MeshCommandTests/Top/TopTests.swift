@@ -29,7 +29,7 @@ import Testing
         mesh.start("default/web", ["/metrics": .init(200, TopTests.metrics)])
         let text = try mesh.answer("top", "--once").text
         let row = try #require(text.split(separator: "\n").first { $0.hasPrefix("default/web") })
-        // It is up for 3,725 seconds.
+        // The sidecar has been up for 3,725 seconds.
         let cells = row.split(separator: " ").map(String.init)
         #expect(
             cells == [

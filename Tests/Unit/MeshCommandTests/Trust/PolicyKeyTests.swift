@@ -14,7 +14,7 @@ import Workloads
     /// A domain on a disk, with or without its root's key.
     private func domain(_ mesh: FakeMesh, rootHere: Bool) throws -> (bundle: TrustBundle, root: String) {
         let root = mesh.directory + "/root"
-        // It works where the root is, and knows no place of its own.
+        // `trust init` works in the root's directory, and uses none of mesh's own.
         let make = try #require(
             Mesh.parseAsRoot(["trust", "init", "example.org", "--root", root]) as? TrustInit)
         _ = try make.answer()

@@ -1,4 +1,4 @@
-/// What docs/COMMANDS.md says of clients and scripts, beside its tables.
+/// The text of docs/COMMANDS.md about clients and scripts, beside its tables.
 enum CommandNotes {
     static let clients = [
         "- A pipeline may be as long as clients like: replies wait up to a quarter of the workload's `memory`, and requests",
@@ -26,7 +26,7 @@ enum CommandNotes {
         "- `struct` reads signed integers of 9 to 15 bytes as they were written, where Redis mistakes their sign.",
     ]
 
-    /// What isn't there, by who asks for it unasked.
+    /// Missing commands, with the clients that send them automatically.
     static let asked = [
         "Clients and tools call some of these by themselves:",
         "",

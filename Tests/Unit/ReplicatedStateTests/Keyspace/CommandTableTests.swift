@@ -55,7 +55,7 @@ struct CommandTableTests {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    /// What the table can't say.
+    /// Notes that don't fit the table.
     private static let notes = [
         "- `SETBIT`, `BITFIELD`, `BITOP`, `APPEND` and `SETRANGE` write the string as a whole: of two replicas' writes at",
         "  the same time the later stays.",

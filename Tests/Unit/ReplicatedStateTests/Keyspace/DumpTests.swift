@@ -8,7 +8,7 @@ import Testing
 struct DumpTests {
     private let state = TestState()
 
-    /// What a redis-server 7.0.15 has dumped of each encoding, and what its value answers.
+    /// Dumps of each encoding by redis-server 7.0.15, each with a command on its value and the answer.
     private static let fixtures: [(name: String, payload: String, call: String, answer: String)] = [
         (
             "i8", "00c0f90a005e26d130d7a242ab",
@@ -90,7 +90,7 @@ struct DumpTests {
             "zsl", "05030163000000000000f07f0161000000000000f03f016200000000000004c00a00c72e14909bdf6c0b",
             "zrange k 0 -1 withscores", "*6 $1 b $4 -2.5 $1 a $1 1 $1 c $3 inf"
         ),
-        // Of Redis 4 to 6, put together by hand; Redis 7.0 reads them so.
+        // Dumps of Redis 4 to 6, put together by hand; Redis 7.0 reads them so.
         (
             "ziplist",
             "0a4077770000002d000000090000016103f102fd02fef903c02c0104f090eefe05d00000004006e00000"

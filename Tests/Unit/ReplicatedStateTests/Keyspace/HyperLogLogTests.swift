@@ -9,7 +9,7 @@ struct HyperLogLogTests {
 
     @Test("the hash is MurmurHash64A, with the seed of Redis")
     func hash() {
-        // Of a redis-server 7.0.15, by the register that each raises.
+        // Elements with the register that each raises in redis-server 7.0.15.
         for (text, register, rank) in [
             ("a", 12_711, 2), ("12345678", 10_579, 3), ("0123456789abcdef!", 13_940, 1),
         ] {

@@ -37,7 +37,7 @@ struct KeyspaceValueTests {
         repeat {
             cursor = table.scan(cursor) { seen.insert(table[$0].value) }
             for _ in 0..<numbers.below(60) {
-                // It grows threefold meanwhile, and then shrinks.
+                // The table grows threefold meanwhile, and then shrinks.
                 if fresh < 4000 {
                     table.set(key(fresh), fresh)
                 } else {

@@ -1,4 +1,4 @@
-/// What docs/COMMANDS.md says of commands that hadn't seen each other; `ReplicaMeetingTests` holds it.
+/// The text of docs/COMMANDS.md about concurrent commands; `ReplicaMeetingTests` verifies it.
 enum ReplicaNotes {
     static let text = """
         Concurrent commands, a moment apart or during a partition, merge by these rules:
@@ -28,7 +28,7 @@ enum ReplicaNotes {
         Single commands:
         """
 
-    /// `ReplicaConsumerTests` holds it.
+    /// `ReplicaConsumerTests` verifies this text.
     static let streams = """
         Under `strong` a consumer group works as Redis's, from any replica. Under `eventual` it delivers each entry **at least
         once**, and a job has to bear running twice:

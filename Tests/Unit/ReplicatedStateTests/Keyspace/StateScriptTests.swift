@@ -2,7 +2,7 @@ import Testing
 
 @testable import ReplicatedState
 
-/// What surrounds scripts; the engine here runs each line of a script as a command.
+/// The server's handling of scripts; the engine here runs each line of a script as a command.
 @Suite("Scripts at the state")
 struct StateScriptTests {
     private func state() -> (TestState, ClientID) {

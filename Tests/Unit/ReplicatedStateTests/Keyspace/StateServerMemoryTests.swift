@@ -3,7 +3,7 @@ import Testing
 @testable import Primitives
 @testable import ReplicatedState
 
-/// What clients may pile up at the state, and what ends a connection.
+/// The limits on data that clients pile up at the state, and the conditions that end a connection.
 @Suite("The state's memory for its clients")
 struct StateServerMemoryTests {
     private static func state(memory: Int) -> TestState {
@@ -26,7 +26,7 @@ struct StateServerMemoryTests {
         #expect(!state.wantsInput(first) && state.wantsInput(second))
         state.send(piece, second)
         #expect(!state.wantsInput(second))
-        // What one leaves behind is the others' again.
+        // A closed client's memory is available to the others again.
         state.close(first)
         #expect(state.wantsInput(second))
     }

@@ -54,7 +54,7 @@ struct StateServerTests {
         let lines = { (words: [String]) in Array(words.map { $0 + "\r\n" }.joined().utf8) }
         state.send(lines(["CLIENT REPLY SKIP", "PING a", "PING b", "PING c"]), client)
         #expect(state.take(client) == "$1 b $1 c")
-        // One at a time, twice said, an error, and taken back.
+        // Skipping a reply: with requests sent singly, twice in a row, for an error, and cancelled.
         for words in [["client reply skip"], ["client reply skip", "client reply skip"]] {
             for word in words { #expect(state.call(word, client) == "") }
             #expect(state.call("ping a", client) == "" && state.call("ping b", client) == "$1 b")
@@ -195,7 +195,7 @@ struct StateServerTests {
         #expect(state.wantsInput(client))
         state.send([120, 13, 10], client)
         #expect(state.take(client).utf8.count > value.count)
-        // One who waits for a key is read no further than the limit.
+        // A client that waits for a key is read no further than the limit.
         state.call("blpop l 0", waiting)
         state.send(Array(value.dropLast(value.count / 2 + 1)), waiting)
         #expect(state.wantsInput(waiting))

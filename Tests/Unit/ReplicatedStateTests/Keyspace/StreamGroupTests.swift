@@ -3,7 +3,7 @@ import Testing
 
 @testable import ReplicatedState
 
-/// What the comparison with redis-server (Tests/Conformance/StateProbe) can't see: times, waiting clients and mutations.
+/// Cases that the comparison with redis-server (Tests/Conformance/StateProbe) can't see: times, waiting clients and mutations.
 @Suite("Consumer groups")
 struct StreamGroupTests {
     /// A state of either kind with the stream `s` of three entries, and the group `g` before them.

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Requests as clients send them")
 struct RequestParserTests {
-    /// What a parser makes of pieces: the requests, and the error that ended them.
+    /// Parses the pieces, and returns the requests, and the error that ended them.
     static func read(_ pieces: [[UInt8]], bulkMaximum: Int = 1 << 20) -> ([[ByteString]], String?) {
         var parser = RequestParser()
         parser.bulkBytesMaximum = bulkMaximum

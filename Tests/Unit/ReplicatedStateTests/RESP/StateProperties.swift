@@ -3,14 +3,14 @@ import SeededInput
 
 @testable import ReplicatedState
 
-/// What must hold of whatever a client sends. Fuzz targets and mutation tests call these; each ends the
+/// Properties that must hold of whatever a client sends. Fuzz targets and mutation tests call these; each ends the
 /// process where a property doesn't hold.
 enum StateProperties {
     static let all: [Mutations.Property] = [
         ("resp-request", request), ("state-server", server),
     ]
 
-    /// What clients send in earnest.
+    /// Realistic requests.
     static let seeds: [[UInt8]] = [
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nhello\r\n*2\r\n$3\r\nGET\r\n$1\r\nk\r\n",
         "MULTI\r\nZADD z 1.5 a inf b\r\nZRANGE z 0 -1 WITHSCORES\r\nLPUSH l 1 2 3\r\nEXEC\r\nBLPOP l 0\r\n",

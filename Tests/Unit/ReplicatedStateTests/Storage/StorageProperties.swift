@@ -1,4 +1,4 @@
-// What must hold of every parser of the state's files, on every input.
+// Properties that must hold of every parser of the state's files, on every input.
 
 import SeededInput
 
@@ -10,7 +10,7 @@ enum StorageProperties {
         ("state-snapshot", snapshot), ("state-export", export),
     ]
 
-    /// What is read is written as the same bytes.
+    /// A parsed value encodes to the same bytes.
     @Sendable static func header(_ bytes: [UInt8]) {
         guard let header = StateHeader(bytes) else { return }
         precondition(header.encoded() == Array(bytes.prefix(StateHeader.bytes)))
@@ -69,7 +69,7 @@ enum StorageProperties {
         case .read(let file, let offset, let count):
             return .bytes(Array((disk[file] ?? []).dropFirst(offset).prefix(count)))
         case .write(let file, let offset, let bytes):
-            // What an unclean start writes again is what stands there, or zeros behind it.
+            // An unclean start rewrites only the existing bytes, or zeros after them.
             let there = (disk[file] ?? []).dropFirst(offset).prefix(bytes.count)
             precondition(there.elementsEqual(bytes) || bytes.allSatisfy { $0 == 0 })
         case .rename(let from, let to): disk[to] = disk.removeValue(forKey: from)
@@ -107,7 +107,7 @@ enum StorageProperties {
 
     static let group = StateGroup([UInt8](repeating: 7, count: 16))!
 
-    /// One of everything, valid.
+    /// A valid sample of each format.
     static var seeds: [[UInt8]] { [frameSeed, segmentSeed, snapshotSeed, exportSeed] }
 
     private static var frameSeed: [UInt8] {

@@ -1,4 +1,4 @@
-// What must hold of the parsers of a strong state's replicas, on every input.
+// Properties that must hold of the parsers of a strong state's replicas, on every input.
 
 import Primitives
 import SeededInput
@@ -11,7 +11,7 @@ enum GroupProperties {
         ("group-greeting", hello), ("group-pieces", pieces),
     ]
 
-    /// What is read is written as the same bytes.
+    /// A parsed value encodes to the same bytes.
     @Sendable static func request(_ bytes: [UInt8]) {
         guard let request = try? GroupRequest(encoded: bytes) else { return }
         precondition(request.encoded() == bytes)

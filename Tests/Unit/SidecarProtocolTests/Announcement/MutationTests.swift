@@ -6,7 +6,7 @@ import SidecarProtocol
 import Testing
 
 @Suite struct MutationTests {
-    /// One of everything that the parsers read.
+    /// A sample of everything that the parsers read.
     static func seeds() throws -> [[UInt8]] {
         let fixture = try TrustFixture()
         let leaf = try fixture.leaf()

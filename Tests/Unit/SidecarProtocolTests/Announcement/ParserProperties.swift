@@ -1,4 +1,4 @@
-// What must hold of every parser here on every input. Fuzz targets and mutation tests call these; each
+// Properties that must hold of every parser here on every input. Fuzz targets and mutation tests call these; each
 // ends the process where a property doesn't hold, which is how a fuzzer finds it.
 
 import Primitives
@@ -23,13 +23,13 @@ enum ParserProperties {
             ("image-name", ImageProperties.name), ("image-user", ImageProperties.user),
         ] + SessionProperties.all + NodeSessionProperties.all + JoinProperties.all
 
-    /// Whatever is read is written as the same bytes: one encoding per value.
+    /// A parsed value encodes to the same bytes: one encoding per value.
     @Sendable static func cbor(_ bytes: [UInt8]) {
         guard let item = try? CBOR(canonical: bytes) else { return }
         precondition(item.encoded() == bytes)
     }
 
-    /// What is read fits its limits and is written as the same bytes.
+    /// A parsed certificate fits its limits, and encodes to the same bytes.
     @Sendable static func certificate(_ bytes: [UInt8]) {
         guard let certificate = try? Certificate(canonical: bytes) else { return }
         precondition(bytes.count <= Limits.certificateBytesMaximum && certificate.encoded == bytes)
@@ -45,7 +45,7 @@ enum ParserProperties {
         precondition(bundle.roots.allSatisfy { $0.trustDomain == bundle.trustDomain })
     }
 
-    /// What is read is announced again as the same body, whoever signs it.
+    /// A parsed announcement is announced again as the same body, whoever signs it.
     @Sendable static func announcement(_ bytes: [UInt8]) {
         guard let announcement = try? Announcement(canonical: bytes) else { return }
         let anybody = SigningKeyPair(seed: [UInt8](repeating: 1, count: 32))
@@ -57,7 +57,7 @@ enum ParserProperties {
         precondition(said != false || HostTopics(of: announcement) == .everything)
     }
 
-    /// Nothing is read that its own key hasn't signed.
+    /// A request parses only if its own key has signed it.
     @Sendable static func policyKeyRequest(_ bytes: [UInt8]) {
         guard let request = try? PolicyKeyRequest(canonical: bytes) else { return }
         precondition(bytes.count <= Limits.certificateBytesMaximum)
@@ -65,7 +65,7 @@ enum ParserProperties {
         precondition(signed.isValid(context: .policyKeyRequest, signedBy: request.key))
     }
 
-    /// What is read is written as the same bytes.
+    /// A parsed value encodes to the same bytes.
     @Sendable static func savedPolicyHead(_ bytes: [UInt8]) {
         guard let saved = try? SavedPolicyHead(canonical: bytes) else { return }
         precondition(saved.encoded() == bytes && bytes.count <= Limits.savedPolicyHeadBytesMaximum)
@@ -86,7 +86,7 @@ enum ParserProperties {
         precondition(tombstone.certificateHash.count == 32)
     }
 
-    /// Nothing is read that its own key hasn't signed.
+    /// A request parses only if its own key has signed it.
     @Sendable static func issuerRequest(_ bytes: [UInt8]) {
         guard let request = try? IssuerRequest(canonical: bytes) else { return }
         guard let signed = try? SignedBytes(canonical: bytes) else { preconditionFailure() }
@@ -98,7 +98,7 @@ enum ParserProperties {
         precondition(issued.chain.leaf.contents.staticKey != nil)
     }
 
-    /// What is read is read again from what it is written as.
+    /// A parsed message survives encoding and parsing again.
     @Sendable static func clientMessage(_ bytes: [UInt8]) {
         guard let message = try? ClientMessage(canonical: bytes) else { return }
         precondition((try? ClientMessage(canonical: message.encoded())) == message)
@@ -109,14 +109,14 @@ enum ParserProperties {
         precondition((try? NodeMessage(canonical: message.encoded())) == message)
     }
 
-    /// What is read fits its limits and is written as the same bytes; whatever it says can be decided by.
+    /// A parsed policy fits its limits, encodes to the same bytes, and can be used for decisions.
     @Sendable static func policy(_ bytes: [UInt8]) {
         guard let policy = try? SignedPolicy(canonical: bytes) else { return }
         precondition(policy.encoded == bytes && bytes.count <= Limits.policyBytesMaximum)
         policyBody(policy.document.body())
     }
 
-    /// The same of what the signature covers, which mutations of the whole seldom reach.
+    /// The same property for the signed body, which mutations of the whole seldom reach.
     @Sendable static func policyBody(_ bytes: [UInt8]) {
         guard let document = try? PolicyDocument(body: bytes) else { return }
         precondition(document.body() == bytes && document.impossibleField == nil && document.epoch > 0)
@@ -136,7 +136,7 @@ enum ParserProperties {
         precondition(bytes.count <= Limits.beaconBytesMaximum && beacon.keyID.count == 16)
     }
 
-    /// What is read is read again from what it is written as, and a part lies within its policy.
+    /// A parsed message survives encoding and parsing again, and a part lies within its policy.
     @Sendable static func policyMessage(_ bytes: [UInt8]) {
         guard let item = try? CBOR(canonical: bytes), let message = try? PolicyMessage(item) else { return }
         precondition((try? PolicyMessage(message.item)) == message)

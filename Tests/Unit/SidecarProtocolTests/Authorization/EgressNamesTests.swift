@@ -5,7 +5,7 @@ import SidecarProtocol
 import Testing
 import Workloads
 
-/// What a program that asks once, or seldom, may rely on.
+/// The guarantees for a program that resolves a name once, or seldom.
 @Suite struct EgressNamesTests {
     typealias Policy = EgressPolicyTests
 

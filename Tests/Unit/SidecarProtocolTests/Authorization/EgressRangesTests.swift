@@ -25,7 +25,7 @@ import Testing
         return configuration
     }
 
-    /// What the user-space stack is told, in order.
+    /// The instructions to the user-space stack, in order.
     static func told(_ effects: [SidecarCore.Effect]) -> [String] {
         effects.compactMap {
             switch $0 {

@@ -6,7 +6,7 @@ import Testing
 @testable import SidecarProtocol
 @testable import Workloads
 
-/// What two sidecars say of channels, and what waits for one that is slow.
+/// The channel messages between two sidecars, and the queue for a slow one.
 @Suite struct ChannelTests {
     private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 

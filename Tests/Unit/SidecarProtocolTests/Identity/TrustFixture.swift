@@ -54,7 +54,7 @@ struct TrustFixture {
         return contents
     }
 
-    /// What the issuer would sign for `name`; its keys come from `seed`.
+    /// The contents that the issuer would sign for `name`; its keys come from `seed`.
     func leafContents(_ name: String = "web", namespace: String = "default", seed: UInt8 = 1) throws
         -> CertificateContents
     {

@@ -135,7 +135,7 @@ enum ImageProperties {
         Array("www-data:x:33:33:www:/var/www:/x\n".utf8),
     ]
 
-    /// Whatever is read leads to a directory of its own, and is read again from what it is written as.
+    /// A parsed image leads to a directory of its own, and survives encoding and parsing again.
     @Sendable static func image(_ bytes: [UInt8]) {
         guard let image = try? StoredImage(canonical: bytes) else { return }
         precondition((try? StoredImage(canonical: image.encoded())) == image)

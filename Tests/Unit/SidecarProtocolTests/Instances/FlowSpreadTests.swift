@@ -53,7 +53,7 @@ import Testing
         #expect(VersionPrefix("") == nil && VersionPrefix("..") == nil)
         #expect(VersionPrefix(String(repeating: "1", count: 60)) != nil)
         #expect(VersionPrefix(String(repeating: "1", count: 61)) == nil)
-        // What a certificate states may be longer than a label, or no label at all.
+        // A certificate's version may be longer than a label, or no label at all.
         let long = "2." + String(repeating: "1", count: Limits.versionBytesMaximum - 2)
         #expect(VersionPrefix("2")!.covers(VersionPrefix(stated: long)))
         #expect(VersionPrefix(stated: "β") == VersionPrefix(stated: "β"))

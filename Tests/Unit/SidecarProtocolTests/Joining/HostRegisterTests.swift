@@ -29,7 +29,7 @@ struct HostRegisterTests {
         var register = try invited()
         let host = try register.admit(request(), by: proof, besides: "a", at: later(.seconds(599)))
         #expect(host.name == "b" && host.names == [pattern] && register.hosts == [host])
-        // Its answer may have been lost.
+        // The first answer may have been lost.
         let again = try register.admit(request(), by: proof, besides: "a", at: later(.seconds(700)))
         #expect(again == host && register.hosts.count == 1)
         #expect(throws: JoinRefusal.used(by: "b")) {
@@ -161,7 +161,7 @@ struct HostRegisterTests {
         #expect(read.hosts == register.hosts && read.encoded() == register.encoded())
     }
 
-    /// What an issuer leaves, and the next one reads; `boot` is the one that the second runs in.
+    /// The register as one issuer saves it and the next one reads it; the second issuer runs in `boot`.
     private func restarted(
         _ register: HostRegister, at now: Now, in boot: String = "one", left: Now? = nil
     ) throws -> HostRegister {
@@ -181,7 +181,7 @@ struct HostRegisterTests {
         let host = try register.admit(request(), by: proof, besides: "a", at: later(.seconds(61)))
         #expect(host.names == [pattern] && !register.isUsedUp(proof))
         register = try restarted(register, at: later(.seconds(70)))
-        // Its answer may have been lost with the process.
+        // The first answer may have been lost with the process.
         #expect(try register.admit(request(), by: proof, besides: "a", at: later(.seconds(71))) == host)
         _ = try register.admit(request("c", key: 6), by: proof, besides: "a", at: later(.seconds(72)))
         #expect(register.isUsedUp(proof))

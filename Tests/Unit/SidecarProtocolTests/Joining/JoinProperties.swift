@@ -1,4 +1,4 @@
-// What must hold of what a joining host and its inviter read, on every input; see `ParserProperties`.
+// Properties of the parsers of a joining host and its inviter, on every input; see `ParserProperties`.
 
 import Primitives
 import SeededInput
@@ -88,7 +88,7 @@ enum JoinProperties {
             code.encoded == bytes && (1...Limits.invitationEndpointsMaximum).contains(code.addresses.count))
     }
 
-    /// Whatever is typed for a code is that code, printed again.
+    /// A parsed join token survives printing and parsing again.
     @Sendable private static func text(_ bytes: [UInt8]) {
         guard let code = try? JoinToken(typed: String(decoding: bytes, as: UTF8.self)) else { return }
         precondition((try? JoinToken(typed: code.text)) == code)
@@ -161,7 +161,7 @@ enum JoinProperties {
         precondition(LANAnnouncement(opening: again, under: key) == hello)
     }
 
-    /// Nobody without the code gets an answer.
+    /// Nobody without the join token gets an answer.
     @Sendable private static func session(_ bytes: [UInt8]) {
         var host = JoinSession(
             answering: JoinTokenTests.secret, ephemeral: TrustFixture.exchange(2))

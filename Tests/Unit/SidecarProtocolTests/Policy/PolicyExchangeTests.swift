@@ -96,7 +96,7 @@ import Testing
         #expect(asker.read(.success(read.signed), as: other, bundle: bundle, at: start.monotonic).isEmpty)
         let events = asker.read(.success(read.signed), as: head, bundle: bundle, at: start.monotonic)
         #expect(asker.store.current == policy)
-        // What was offered meanwhile is asked for now.
+        // The policy that was offered meanwhile is asked for now.
         #expect(messages(events) == [.request(later.head, offset: 0)])
         #expect(asker.read(.success(read.signed), as: head, bundle: bundle, at: start.monotonic).isEmpty)
     }

@@ -40,7 +40,7 @@ struct PolicyFixture {
 
     static let head = PolicyHead(epoch: 3, hash: [UInt8](repeating: 8, count: 32))!
 
-    /// One whose bytes take several requests.
+    /// A policy whose bytes take several requests.
     func large(epoch: UInt64 = 1, rules: Int = 5_000) throws -> SignedPolicy {
         try sign(
             document(
@@ -79,7 +79,7 @@ struct PolicyFixture {
         PolicyQuestion(from: subject(from), to: subject(to), port: ServicePort(port, .tcp))
     }
 
-    /// One with every field that there is.
+    /// A policy with every field that there is.
     func full() -> PolicyDocument {
         var document = document(epoch: 7, mode: .audit, unmatched: .deny)
         var rule = PolicyFixture.rule(.deny, "no-batch", from: "batch/*", ports: [80, 443])

@@ -48,7 +48,7 @@ import Testing
 
     private func signers(_ count: Int) throws -> [Signer] { try (0..<count).map { try Signer($0, trust) } }
 
-    /// What two hosts that are connected tell each other, as `PolicyExchange` does: only what the other one wants.
+    /// Exchanges policies between two connected hosts, as `PolicyExchange` does: only those that the other host wants.
     private func meet(_ signers: inout [Signer], _ one: Int, _ other: Int) throws {
         for (from, to) in [(one, other), (other, one)] {
             for policy in signers[from].store.policies where signers[to].store.wants(policy.head) {
@@ -184,7 +184,7 @@ import Testing
     func signedByEarlierRelease() throws {
         var hosts = try signers(2)
         _ = try hosts[0].sign(trust, at: TrustFixture.now) { $0.locks = [Self.lock("a"), Self.lock("b")] }
-        // It keeps the ledger as it was, and knows nothing of it.
+        // The earlier release keeps the ledger as it was, and knows nothing of it.
         var document = try #require(hosts[0].store.current?.document)
         document.epoch += 1
         document.settles = []
@@ -199,7 +199,7 @@ import Testing
 
     // MARK: Any history
 
-    /// Cuts, locks, revocations and their ends, typed on any host. What no host that knew of it has taken back must stand.
+    /// Partitions, locks, revocations and their ends, on any host. Each entry stands unless a host that knew of it took it back.
     @Test("no lock and no revocation is lost in any history of cuts", arguments: 0..<200)
     func histories(seed: Int) throws {
         var numbers = SeededNumbers(state: UInt64(seed) &* 0x9E37_79B9 &+ 1)

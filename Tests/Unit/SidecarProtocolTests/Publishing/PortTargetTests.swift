@@ -85,7 +85,7 @@ import Workloads
         #expect(isAllowed(PolicyFixture.rule(.deny, from: "outside/*", to: "*/vault", ports: [53])))
         #expect(!isAllowed(PolicyFixture.rule(.deny, from: "outside/*", to: "mesh/shop-vault")))
         #expect(isAllowed(PolicyFixture.rule(.deny, from: "outside/*", to: "*/web")))
-        // One rule that allows it is enough, by whichever name.
+        // A single rule that allows it is enough, by whichever name.
         #expect(!isAllowed(unmatched: .deny))
         for name in ["shop/vault", "mesh/*"] {
             #expect(

@@ -39,7 +39,7 @@ struct RecordBacklogTests {
         let taken = backlog.take()
         #expect(taken.records.count == room && taken.gap == expected)
         #expect(backlog.gap == nil)
-        // What was taken isn't written yet, and still takes room.
+        // The records that were taken aren't written yet, and still take room.
         #expect(append(130, &backlog) == false)
         backlog.settle(written: 1, unwritten: nil, isRefused: false)
         #expect(append(131, &backlog) == true)

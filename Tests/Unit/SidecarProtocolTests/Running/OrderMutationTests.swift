@@ -5,7 +5,7 @@ import Testing
 import Workloads
 
 @Suite struct OrderMutationTests {
-    /// None but what was signed is ever believed.
+    /// Only the order that was signed is ever accepted.
     @Test("no damage to an order for other hosts ends its reader, or is believed")
     func mutations() throws {
         let trust = try TrustFixture()

@@ -53,7 +53,7 @@ import Testing
 }
 
 enum ProgramOrderProperties {
-    /// What is read is written as the same bytes, and can be given to the system.
+    /// A parsed value is written as the same bytes, and can be given to the system.
     @Sendable static func check(_ bytes: [UInt8]) {
         if let order = try? ProgramOrder(canonical: bytes) {
             precondition((try? ProgramOrder(canonical: order.encoded())) == order)

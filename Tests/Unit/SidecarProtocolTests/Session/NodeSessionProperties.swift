@@ -1,4 +1,4 @@
-// What must hold of the session between nodes on every input; see `ParserProperties`.
+// Properties that must hold of the session between nodes on every input; see `ParserProperties`.
 
 import Primitives
 import SeededInput
@@ -12,7 +12,7 @@ enum NodeSessionProperties {
         ("node-records", records),
     ]
 
-    /// What one session really says to the other, so that mutations start from inside.
+    /// Real messages between two sessions, so that mutations start from valid input.
     static var seeds: [[UInt8]] {
         [transcript.flight, transcript.answer, transcript.proof, transcript.record]
     }
@@ -29,7 +29,7 @@ enum NodeSessionProperties {
     @Sendable static func answer(_ bytes: [UInt8]) {
         var session = transcript.dialling
         _ = feed(bytes, to: &session)
-        // What follows may have ended it again; who it was stays known, for the log.
+        // Later bytes may have ended the session; its peer stays known, for the log.
         precondition(session.peer == nil || bytes.starts(with: transcript.answer))
         precondition(!session.isEstablished || session.peer != nil)
     }
@@ -38,7 +38,7 @@ enum NodeSessionProperties {
     @Sendable static func proof(_ bytes: [UInt8]) {
         var session = transcript.accepting
         _ = feed(bytes, to: &session)
-        // What follows may have ended it again; who it was stays known, for the log.
+        // Later bytes may have ended the session; its peer stays known, for the log.
         precondition(session.peer == nil || bytes.starts(with: transcript.proof))
         precondition(!session.isEstablished || session.peer != nil)
     }
@@ -128,7 +128,7 @@ enum NodeSessionProperties {
             notBefore: WallTime(seconds: 0), notAfter: WallTime(seconds: 1 << 32), serial: serial)
     }
 
-    /// Of one host each, all of one domain.
+    /// A credential for the host with this number; all hosts are in one domain.
     private static func credential(_ number: UInt8) throws -> Credential {
         let root = try contents(.root, nil, signing(7), serial: 1).signed(by: signing(7))
         let host = SPIFFEIdentity.Subject.host("host-\(number)")

@@ -27,7 +27,7 @@ private final class NodePair {
                 }, at: now))
     }
 
-    /// Of two hosts of one domain, established.
+    /// An established pair between two hosts of one domain.
     static func established() throws -> NodePair {
         let domain = try TestDomain()
         let pair = try NodePair(try domain.host(50), try domain.host(60))

@@ -55,7 +55,7 @@ struct TestDomain {
 }
 
 extension TestDomain {
-    /// Of the one host that the issuer may name; keys are `credential`'s of the same `key`.
+    /// A certificate for the one host that the issuer may name; keys are `credential`'s of the same `key`.
     func hostCertificate(key: UInt8, validFor seconds: Int64) throws -> Certificate {
         var contents = CertificateContents(
             kind: .host, trustDomain: bundle.trustDomain, subject: .host("one"),
@@ -107,7 +107,7 @@ final class SessionPair {
         init(_ session: Session) { self.session = session }
 
         var isEstablished: Bool { session.isEstablished }
-        /// Of its records, in both directions.
+        /// The ciphers of this end's records, in both directions.
         var ciphers: [NoiseCipher?] { [session.transport?.send.kind, session.transport?.receive.kind] }
         var sentBlockCount: UInt64 { session.transport?.send.blockCount ?? 0 }
         var nextDeadline: MonotonicTime? { session.nextDeadline }

@@ -49,7 +49,7 @@ struct SessionMutationTests {
         #expect(pair.ends[1].error == .record(.authenticationFailed))
     }
 
-    /// Plaintext that an authentic, but mad, peer sends.
+    /// Plaintext that an authentic, but misbehaving, peer sends.
     private func inject(_ plaintext: [UInt8], into pair: SessionPair) {
         var cursor = 0
         do {
@@ -161,7 +161,7 @@ struct SessionMutationTests {
         #expect(pair.ends[1].error == .unknownFrame(type: 0x7F))
     }
 
-    /// What `end` has to say, opened by the other side.
+    /// The control frames that `end` sends, as the other side decrypts them.
     private func answers(of end: Int, in pair: SessionPair) -> [ControlFrame] {
         pair.pump()
         return pair.controlFrames(1 - end)

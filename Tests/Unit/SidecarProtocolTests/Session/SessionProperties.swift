@@ -1,4 +1,4 @@
-// What must hold of a session's parsers on every input; see `ParserProperties`.
+// Properties that must hold of a session's parsers on every input; see `ParserProperties`.
 
 import Primitives
 import SeededInput
@@ -90,7 +90,7 @@ enum SessionProperties {
         X25519KeyPair(secret: [UInt8](repeating: byte, count: 32))
     }
 
-    /// With one stream of each kind that is attached, and one that isn't.
+    /// An established session with one stream of each kind that is attached, and one that isn't.
     private static func established() -> Session {
         let now = Now(monotonic: MonotonicTime(nanoseconds: 1), wall: WallTime(seconds: 0))
         let session = Session(

@@ -21,7 +21,7 @@ struct SessionRekeyTests {
                     return
                 }
                 sent[end] += payload
-                // One step at a time, so that records of both keys are on the wire together.
+                // Step by step, so that records of both keys are on the wire together.
                 _ = pair.flush(end)
             }
             if round % 3 == 0 { pair.pump() }
@@ -127,7 +127,7 @@ struct SessionRekeyTests {
         let pair = try SessionPair.established()
         pair.ends[0].session.beginRekey(at: pair.now.monotonic)
         _ = pair.flush(0)
-        // Its answer is lost, so that the one that began goes on no further.
+        // The answer is lost, so the end that began the handshake gets no further.
         pair.tamper = { receiver, bytes in if receiver == 0 { bytes = [] } }
         pair.pump()
         pair.advance(Limits.silenceTimeout)

@@ -5,7 +5,7 @@ import Testing
 @testable import SidecarLogic
 @testable import SidecarProtocol
 
-/// What a caller does while its callee's only instance is replaced, with the two cores of `PermitState`.
+/// A caller's behaviour while its callee's only instance is replaced, with the two cores of `PermitState`.
 @Suite struct LeavingTests {
     private let web = try! WorkloadName(namespace: "default", name: "web")
 

@@ -44,7 +44,7 @@ import Testing
         for (start, depth) in [(open, 5), (script.initial(), 6)] {
             let found = Self.explore(script, from: start, depth: depth)
             #expect(found.violation == nil)
-            // Not for want of anything that happens.
+            // The exploration didn't pass merely because nothing happened.
             #expect(found.states > 300 && found.moving > 0)
             print("\(script.name): \(found.states) states, \(found.transitions) transitions")
         }

@@ -20,7 +20,7 @@
 @testable import SidecarProtocol
 @testable import Workloads
 
-/// What an exploration may do next.
+/// The possible next steps of an exploration.
 enum PermitAction: Hashable, CaseIterable {
     /// A session comes up, if there is none.
     case connect
@@ -41,7 +41,7 @@ enum PermitAction: Hashable, CaseIterable {
     case renewCaller
 }
 
-/// One of a script's policies, and what the oracle thinks of it.
+/// A policy of a script, and its meaning to the oracle.
 struct ScriptedPolicy {
     enum Rule {
         case allowsAll, deniesAll
@@ -61,7 +61,7 @@ struct PermitEnd {
     var waitsForAccept: FlowHandle?
     var wallOffset: Int64 = 0
 
-    // The oracle's.
+    // The oracle's own records.
     var ownEnd: WallTime
     var peerEnd = WallTime(milliseconds: 0)
     /// Numbers of the policies in force, and when the first of them was adopted.
@@ -211,7 +211,7 @@ struct PermitState {
         return nil
     }
 
-    /// Of what an end holds, in the oracle's books.
+    /// The heads of the policies that an end holds, according to the oracle.
     private func heads(of end: Int) -> [PolicyHead] {
         ends[end].held.isEmpty ? [script.initialHead] : ends[end].held.map { script.policies[$0].signed.head }
     }
@@ -258,7 +258,7 @@ struct PermitState {
 // MARK: - Actions
 
 extension PermitState {
-    /// What follows, or nil where the action has no meaning now.
+    /// The next state, or nil where the action has no meaning now.
     func after(_ action: PermitAction) -> PermitState? {
         guard isPossible(action) else { return nil }
         var state = fork()
@@ -430,7 +430,7 @@ extension PermitState {
         return copy
     }
 
-    /// Equal for states that nothing to come tells apart.
+    /// Equal for states that no future action can tell apart.
     var fingerprint: Int {
         var hasher = Hasher()
         hasher.combine(queues)

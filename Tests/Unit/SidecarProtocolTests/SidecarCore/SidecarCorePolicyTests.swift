@@ -6,7 +6,7 @@ import Testing
 @testable import SidecarProtocol
 @testable import Workloads
 
-/// What a policy does to a sidecar's core, with the two of `PermitState`.
+/// A policy's effects on a sidecar's core, with the two cores of `PermitState`.
 @Suite struct SidecarCorePolicyTests {
     /// Delivers all frames.
     static func settle(_ state: PermitState) -> PermitState {

@@ -5,7 +5,7 @@ import SidecarProtocol
 import Testing
 import Workloads
 
-/// What a message of Protocol Buffers holds, read by the encoding's rules alone.
+/// The fields of a Protocol Buffers message, read by the encoding's rules alone.
 private struct Message {
     enum Value: Equatable {
         case number(UInt64)

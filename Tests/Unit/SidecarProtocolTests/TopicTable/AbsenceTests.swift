@@ -30,7 +30,7 @@ struct AbsenceTests {
         _ = hear(try fixture.trust.host("b", 5, nil, misses: [lost]))
         #expect(here == ["a", "b"])
         _ = hear(try fixture.trust.host("lost", 3, sequence: 2, nil))
-        // What they missed was its word before.
+        // The reports of absence refer to the host's earlier announcement.
         _ = hear(try fixture.trust.host("b", 5, sequence: 2, nil, misses: [lost]))
         #expect(here == ["a", "b", "lost"])
     }

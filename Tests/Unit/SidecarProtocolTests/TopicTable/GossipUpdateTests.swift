@@ -15,7 +15,7 @@ struct GossipUpdateTests {
 
     init() throws { fixture = try TrustFixture() }
 
-    /// One that knows so many hosts besides its own.
+    /// A table that knows `count` hosts besides its own.
     private func table(hosts count: Int) throws -> TopicTable {
         var table = TopicTable(ownUserID: 1000)
         _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
@@ -65,11 +65,11 @@ struct GossipUpdateTests {
             let told = feed(&table, .neighbourCame(neighbour, host: host))
             #expect(announcements(told, to: neighbour) == 1, "its own host")
         }
-        // It has begun again.
+        // The neighbour `new` has restarted.
         #expect(announcements(feed(&table, .neighbourSaid(new, sums)), to: new) == all)
         #expect(announcements(feed(&table, .neighbourSaid(new, sums)), to: new) == 0, "once")
         #expect(announcements(feed(&table, .neighbourSaid(old, .probe(port: 1))), to: old) == all)
-        // It was connected a moment ago.
+        // The neighbour `same` was connected a moment ago.
         let held = feed(&table, .neighbourCame(Neighbour(number: 6), host: "h5")).compactMap { effect in
             if case .tell(_, .overlay(.sums(let sums))) = effect { sums } else { nil }
         }
@@ -91,7 +91,7 @@ struct GossipUpdateTests {
         let pushed = neighbours.filter { announcements(told, to: $0) == 1 }
         #expect(pushed.count == Limits.gossipPushesMaximum)
         let id = AnnouncementStore.updateID(of: host.bytes)
-        // It only says again what is known, and so the others have time.
+        // The announcement only renews a known one, so the digests for the others can wait.
         #expect(feed(&table, .deadline, after: Limits.gossipDigestDuration).isEmpty)
         let digests = feed(&table, .deadline, after: Limits.gossipRenewalDigestDuration)
         let named = neighbours.filter { digests.contains(.tell($0, .overlay(.have([id])))) }

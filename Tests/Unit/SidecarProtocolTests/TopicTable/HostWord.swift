@@ -3,7 +3,7 @@ import NodeLogic
 import Primitives
 import SidecarProtocol
 
-/// What a host says of itself, and under which certificate.
+/// A host's announcement of itself, with its certificate chain.
 struct HostWord {
     let chain: CertificateChain
     let bytes: [UInt8]

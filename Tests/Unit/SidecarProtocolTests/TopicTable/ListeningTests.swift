@@ -107,7 +107,7 @@ struct ListeningTests {
         _ = feed(&table, .neighbourLeft(one))
         let back = feed(&table, .neighbourCame(two, host: "one"))
         #expect(back.told(web) == [two] && back.told(db) == [])
-        // Its node has begun again, and forgotten what it was told.
+        // The host's node has restarted, and forgotten what it was told.
         #expect(says(&table, two, try host("one", 5, ["web"])).told(web) == [two])
     }
 

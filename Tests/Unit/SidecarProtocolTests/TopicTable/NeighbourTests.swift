@@ -74,7 +74,7 @@ struct NeighbourTests {
         let end = feed(&table, .processEnded(client)).filter(\.isTold)
         let tombstone = NodeMessage.tombstone(self.tombstone)
         #expect(Set(end) == [.tell(here, tombstone), .tell(there, tombstone)])
-        // Who comes later hears of the end, and no longer of the announcement.
+        // A neighbour that comes later hears of the end, and no longer of the announcement.
         let third = TopicTable.Neighbour(number: 3)
         #expect(feed(&table, .neighbourCame(third)) == [.tell(third, chain), .tell(third, tombstone)])
     }

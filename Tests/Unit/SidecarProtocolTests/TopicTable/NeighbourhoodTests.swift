@@ -85,10 +85,10 @@ struct NeighbourhoodTests {
         var hood = hood(seeds: ["a:1", "b:1"])
         #expect(hood.passTime(to: time(0)) == [.dial("a:1"), .dial("b:1")])
         _ = part(&hood, nil, "b:1", at: time(0))
-        // One is connected, the other waits for its turn.
+        // The first seed is connected, the other waits for its turn.
         #expect(hood.follow(NodeConfiguration(), at: time(1)) == [.drop("a:1")])
         #expect(!hood.isWanted("a:1") && hood.nextDeadline == nil)
-        // Its connection is still being closed.
+        // The seed's connection is still being closed.
         #expect(hood.follow(NodeConfiguration(seeds: ["a:1"]), at: time(2)) == [])
         #expect(hood.nextDeadline == nil)
         _ = part(&hood, at: time(5))
@@ -110,7 +110,7 @@ struct NeighbourhoodTests {
             hood.met(one, "a", at: "\(endpoint(2))", from: nil, at: time(301)) == [.drop("\(endpoint(1))")])
         #expect(hood.nextDeadline == nil)
         _ = part(&hood, nil, "\(endpoint(1))", at: time(302))
-        // It has connected to this host, too, and then the first connection ends.
+        // The other host has connected to this host, too, and then the first connection ends.
         #expect(hood.met(two, "a", at: nil, from: nil, at: time(303)) == [])
         _ = part(&hood, one, "\(endpoint(2))", at: time(400))
         #expect(hood.nextDeadline == nil, "it is connected")

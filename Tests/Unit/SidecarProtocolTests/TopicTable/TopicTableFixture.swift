@@ -76,7 +76,7 @@ struct TopicTableFixture {
 }
 
 extension [TopicTable.Effect] {
-    /// What a client is sent, in order.
+    /// The messages sent to a client, in order.
     func messages(to client: TopicTable.Client) -> [NodeMessage] {
         compactMap { effect in
             if case .send(client, let message) = effect { return message }
@@ -91,7 +91,7 @@ extension [TopicTable.Effect] {
         }
     }
 
-    /// What was added to the node's file.
+    /// The bytes that were added to the node's file.
     var persistedBytes: [UInt8] {
         flatMap { effect -> [UInt8] in
             if case .persist(let bytes) = effect { return bytes }

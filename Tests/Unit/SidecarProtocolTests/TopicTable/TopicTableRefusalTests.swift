@@ -109,7 +109,7 @@ struct TopicTableRefusalTests {
             let refusals = fixture.send(.register(registration), from: client).refusals
             #expect(refusals.count == (seed <= 2 ? 0 : 1), "\(refusals)")
         }
-        // What is there already can still be renewed.
+        // An existing registration can still be renewed.
         let renewal = try fixture.registration("w1", seed: 1, sequence: 2)
         #expect(fixture.send(.renew(renewal), from: TopicTable.Client(number: 1)).refusals == [])
     }

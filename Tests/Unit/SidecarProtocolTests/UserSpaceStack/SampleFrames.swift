@@ -13,7 +13,7 @@ struct SampleFrames {
     var source = SampleFrames.own
     var destination = SampleFrames.peer
     var timeToLive: UInt8 = 64
-    /// The third word of the IPv4 header's first row but one: flags and fragment offset.
+    /// The IPv4 header's flags and fragment offset.
     var fragment: UInt16 = 0x4000
     var options: [UInt8] = []
 
@@ -95,7 +95,7 @@ extension SampleFrames {
     init(to destination: IPv4Address) { self.destination = destination }
 }
 
-/// What a frame holds, as the readers under test see it.
+/// A frame's contents, as the readers under test see them.
 extension [UInt8] {
     var flaw: EthernetFrame.Flaw? {
         do throws(EthernetFrame.Flaw) { _ = try EthernetFrame(span.bytes) } catch { return error }

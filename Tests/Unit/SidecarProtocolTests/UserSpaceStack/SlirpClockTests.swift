@@ -3,7 +3,7 @@ import SidecarLogic
 import Testing
 
 @Suite struct SlirpClockTests {
-    /// What libslirp makes of it.
+    /// The clock's reading as libslirp truncates it.
     func milliseconds(_ elapsed: MonotonicTime.Duration) -> UInt32 {
         UInt32(truncatingIfNeeded: SlirpClock.reading(after: elapsed) / 1_000_000)
     }

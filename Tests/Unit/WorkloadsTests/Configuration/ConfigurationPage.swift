@@ -47,7 +47,7 @@ enum ConfigurationPage {
         text.contains(":") && text.contains("[") ? "\"\(text)\"" : text
     }
 
-    /// What holds for a file that doesn't name the key.
+    /// The default for a file that doesn't name the key.
     private static func standard(_ key: ConfigurationKey) -> String {
         if key.form == .schema || key.form == .workload { return "" }
         guard let workload = try? WorkloadName(namespace: "default", name: "w"),

@@ -39,7 +39,7 @@ struct LaunchFlagsTests {
         #expect(Set(names) == Set(LaunchFlagsTests.texts.keys).union(["workload", "namespace"]))
     }
 
-    /// What earlier versions wrote, and left in the directories of workloads that still run.
+    /// The bytes that earlier versions wrote, and left in the directories of workloads that still run.
     @Test("the bytes on the disk stay as they are")
     func bytes() throws {
         var values = WorkloadConfiguration(workload: workload)

@@ -23,7 +23,7 @@ import Testing
     func reads(text: String, full: String, familiar: String) throws {
         let name = try ImageName(parsing: text)
         #expect(name.full == full && name.reference == full && name.familiar == familiar)
-        // What is written is the same image.
+        // Both spellings parse to the same image.
         #expect(try ImageName(parsing: name.familiar) == name)
         #expect(try ImageName(parsing: name.full) == name)
     }

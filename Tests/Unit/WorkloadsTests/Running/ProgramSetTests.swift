@@ -37,7 +37,7 @@ import Testing
             set.started(0, at: now)
         }
         #expect(pauses.prefix(3) == [100, 200, 400] && pauses.suffix(2) == [60_000, 60_000])
-        // One that has run for a minute begins the row again.
+        // A program that has run for a minute resets its backoff.
         set.ended(0, 0, at: now + .seconds(60))
         #expect(set.next == now + .seconds(60) + .milliseconds(100))
         let standing = set.standings(at: now, wall: 5_000)[0]
@@ -78,7 +78,7 @@ import Testing
         pod.ended(2, 15, at: again)
         #expect(pod.orders(at: again) == [] && pod.outcome == 3 << 8)
 
-        // What can't begin any more is over, with the reason's exit code.
+        // A program that can't start any more is over, with the reason's exit code.
         var failed = try set(.never)
         _ = failed.orders(at: Self.begin)
         failed.started(1, at: Self.begin)
@@ -106,7 +106,7 @@ import Testing
         named.started(0, at: Self.begin)
         named.ended(1, 9, at: Self.begin)
         #expect(named.orders(at: Self.begin) == [Self.signal15])
-        // One that doesn't listen is left behind.
+        // A program that ignores the signal is left behind.
         #expect(named.next == Self.begin + Limits.programsEndingDuration)
         #expect(named.orders(at: Self.begin + Limits.programsEndingDuration) == [] && named.outcome == 9)
     }

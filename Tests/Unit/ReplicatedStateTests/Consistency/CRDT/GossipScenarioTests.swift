@@ -11,7 +11,7 @@ private struct GossipScenario {
     var network: ModelNetwork
     var numbers: SeededNumbers
     var commands: RandomCommands
-    /// What each has on its disk.
+    /// The contents of each replica's disk.
     var disks: [StateImport] = []
     /// Writes that some replica holds, so that they must never be lost.
     var expected: Set<ByteString> = []
@@ -24,7 +24,7 @@ private struct GossipScenario {
     /// disk from before somebody was forgotten permanently is refused.
     let canLeave: Bool
 
-    /// Of every replica.
+    /// The deliberate bug in every replica.
     let mutant: ReplicatedStore.Mutant
 
     init(seed: UInt64, _ mutant: ReplicatedStore.Mutant = .none) throws {
@@ -119,7 +119,7 @@ private struct GossipScenario {
         forgetLost()
     }
 
-    /// What nobody holds any more was never durable anywhere.
+    /// A write that no replica holds any more was never durable anywhere.
     private mutating func forgetLost() {
         let stores = network.replicas.map { $0.store.entries[GossipScenario.all]?.contents.members }
         expected = expected.filter { name in stores.contains { $0?[name] != nil } }

@@ -25,7 +25,7 @@ struct ModelKeyspace: Equatable {
 
     var values: [ByteString: Value] = [:]
     var expiries: [ByteString: WallTime] = [:]
-    /// What was asked of it that can't be.
+    /// The impossible mutations that the keyspace was given.
     var mistakes: [String] = []
 
     mutating func apply(_ mutations: [Mutation]) { for mutation in mutations { apply(mutation) } }
@@ -198,7 +198,7 @@ extension ByteString {
     var text: String { String(decoding: bytes, as: UTF8.self) }
 }
 
-/// One replica of a test: a store, and the keyspace that it serves.
+/// A replica of a test: a store, and the keyspace that it serves.
 struct ModelReplica {
     var store: ReplicatedStore
     var keyspace = ModelKeyspace()

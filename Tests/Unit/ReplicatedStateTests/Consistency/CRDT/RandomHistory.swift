@@ -105,10 +105,10 @@ struct RandomHistory {
     var numbers: SeededNumbers
     /// Deltas that are on their way to a replica.
     var ways: [(to: Int, delta: Delta)] = []
-    /// What stores of one version were like.
+    /// The state that stores had at each version.
     var byVersion: [VersionVector: (hash: UInt64, keyspace: ModelKeyspace)] = [:]
     var failures: [String] = []
-    /// What the replicas were like before the last deltas arrived.
+    /// The replicas before the last deltas arrived.
     var beforeSync: [ModelReplica] = []
     var settles = true
 

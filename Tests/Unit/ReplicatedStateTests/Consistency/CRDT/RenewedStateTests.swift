@@ -32,7 +32,7 @@ struct RenewedStateTests {
         network.deliver()
         let old = network.replicas[3]
         network.write(0, .delete("k"))
-        // It is forgotten, with all that was known of it.
+        // The old replica is forgotten, with all that was known of it.
         for round in 0..<40 {
             let left = network.replicas[3].store.replica.hash
             network.replace(3, ModelReplica(UInt64(100 + round)))

@@ -92,7 +92,7 @@ struct SealTests {
         let late = try #require(written)
         network.parts = [0, 1]
         for index in 0..<2 { try network.restart(index, from: disks[index]) }
-        // It depends on what both have lost.
+        // This delta depends on changes that both replicas have lost.
         try network.replicas[0].join(late)
         network.parts = [0, 0]
         for _ in 0..<10 { network.tick() }

@@ -55,7 +55,7 @@ private struct Churn {
         network.write(index, mutations)
     }
 
-    /// What a store's snapshot holds beyond the key and the members themselves, in bytes.
+    /// The size of a store's snapshot beyond the key and the members themselves, in bytes.
     func metadata(_ index: Int) -> (bytes: Int, members: Int) {
         var export = StateExport(network.replicas[index].store)
         var bytes = 0

@@ -24,7 +24,7 @@ struct StateFuzzTests {
                 guard state.isComplete else { continue }
                 _ = try other.store.merge(state, at: ModelReplica.time(other.now))
                 merged += 1
-                // It still answers for what it holds.
+                // The store still works on its contents.
                 _ = other.store.shown()
                 _ = other.store.commit([.deleteAll], at: ModelReplica.time(other.now))
                 other.store.settle()
@@ -35,7 +35,7 @@ struct StateFuzzTests {
         #expect(merged > 100)
     }
 
-    /// One byte is another, so that the lengths mostly stay right.
+    /// Changes a single byte, so that the lengths mostly stay right.
     private func changed(_ bytes: [UInt8], _ numbers: inout SeededNumbers) -> [UInt8] {
         var bytes = bytes
         bytes[numbers.below(bytes.count)] ^= UInt8(1 << numbers.below(8))

@@ -10,11 +10,11 @@ struct ModelNetwork {
     var gossips: [StateGossip]
     var messages: [(from: Int, to: Int, bytes: [UInt8])] = []
     var numbers: SeededNumbers
-    /// Of a hundred messages.
+    /// The percentage of lost messages.
     var lost = 0
     /// Replicas of different parts don't hear each other.
     var parts: [Int]
-    /// Ways that lose everything, from one to the other: see `way`.
+    /// Directed routes that lose every message: see `way`.
     var deaf: Set<Int> = []
     var refusals: [GossipRefusal] = []
     var byteCount = 0
@@ -76,7 +76,7 @@ struct ModelNetwork {
         }
     }
 
-    /// What a replica has on its disk now.
+    /// The current contents of a replica's disk.
     func snapshot(_ index: Int) throws -> StateImport {
         var state = StateImport()
         var export = StateExport(replicas[index].store)

@@ -1,4 +1,4 @@
-// What must hold of the parsers of the replicated log, on every input.
+// Properties that must hold of the parsers of the replicated log, on every input.
 
 import SeededInput
 
@@ -9,7 +9,7 @@ enum RaftProperties {
         ("raft-message", message), ("raft-record", record), ("raft-memory", persistentState),
     ]
 
-    /// What is read is written as the same bytes.
+    /// A parsed value encodes to the same bytes.
     @Sendable static func message(_ bytes: [UInt8]) {
         guard let message = try? RaftMessage(encoded: bytes) else { return }
         precondition(message.encoded() == bytes)
