@@ -31,7 +31,7 @@ struct StateMachineFlood {
             let now = Now.current()
             let passed = (now.monotonic - begin).nanoseconds
             guard passed < end else { break }
-            // Those that have arrived by now, before the honest one that is due.
+            // The unauthenticated peers that have arrived by now, before the honest one that is due.
             while UInt64(outsiders) * 1_000_000_000 < passed * UInt64(rate) {
                 outsider(outsiders, flights[outsiders % flights.count], &gate, &slots)
                 outsiders += 1
@@ -59,7 +59,7 @@ struct StateMachineFlood {
         let now = Now.current().monotonic
         let source = ConnectionSource(IPAddress(v4: 0x0A00_0000 + UInt32(number % 5_000)))
         guard slots.isInTime(source, at: now) else { return }
-        // One in eight says nothing, and keeps its slot until it is pushed out.
+        // Every eighth peer says nothing, and keeps its slot until it is pushed out.
         guard number % 8 != 0 else {
             _ = slots.hold(number, from: source, at: now)
             return
@@ -112,7 +112,7 @@ struct StateMachineFlood {
         return true
     }
 
-    /// Of the right form and for the right domain, with random message and tag.
+    /// First flights of the right form and for the right domain, with random message and tag.
     private static func bogus(_ count: Int, _ target: DialTarget, _ credential: Credential) -> [[UInt8]] {
         let preamble = Preamble(
             pattern: .xk, offered: 1...1, chosen: 1, domain: credential.bundle.id, topic: target.topic)

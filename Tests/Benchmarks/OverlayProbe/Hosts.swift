@@ -1,4 +1,4 @@
-// What hosts of one domain say to each other while nothing happens: whole nodes on virtual time, not their updates alone.
+// The traffic between idle hosts of one domain: whole nodes on virtual time, not their updates alone.
 
 import Primitives
 import Simulator

@@ -4,7 +4,7 @@
 import Glibc
 import Simulator
 
-/// What one world came to.
+/// The results of one world.
 struct Row {
     let nodes: Int
     let calm: OverlayFigures

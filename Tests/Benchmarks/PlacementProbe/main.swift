@@ -28,7 +28,7 @@ var healed: [UInt64] = []
 var failures = 0
 var (starts, ends) = (0, 0)
 for seed in numbers[0]..<(numbers[0] + numbers[1]) {
-    // A single one is told as it heals.
+    // A single history is printed as it heals.
     let history = try PlacementHistory(seed: seed) { world in
         if numbers[1] == 1 { print(world.now.nanoseconds / 1_000_000, world.shortcomings) }
     }

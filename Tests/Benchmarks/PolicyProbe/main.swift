@@ -1,4 +1,4 @@
-// What a signed policy of many rules costs: its reading, its verification, its index, memory, and each decision.
+// The cost of a signed policy of many rules: its reading, its verification, its index, memory, and each decision.
 // Tests/Benchmarks/rules runs it and shows what it prints, a line of JSON for each shape of rules.
 //
 //   PolicyProbe [RULES [DECISIONS]]

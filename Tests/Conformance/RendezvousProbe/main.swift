@@ -1,4 +1,4 @@
-// A node of the hash table behind a real socket, for tests with the programs of others:
+// A node of the DHT behind a real socket, for tests with the programs of others:
 //
 //   RendezvousProbe OWN:PORT serve ENTRY:PORT…                     answers others, until it is ended
 //   RendezvousProbe OWN:PORT search KEY ANNOUNCED ENTRY:PORT…      looks once; ANNOUNCED is a port, or 0 to look only

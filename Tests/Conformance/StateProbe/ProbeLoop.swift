@@ -29,15 +29,15 @@ struct Options {
     }
 }
 
-/// One poll loop over the listening socket and its connections.
+/// A poll loop over the listening socket and its connections.
 final class ProbeLoop {
     private var server: StateServer
     private let listener: Int32
-    /// What is waited for: the listener first, then a connection each.
+    /// The polled descriptors: the listener first, then a connection each.
     private var watched: [pollfd] = []
     private var ids: [Int32: ClientID] = [:]
     private var sockets: [ClientID: Int32] = [:]
-    /// What a socket didn't take.
+    /// The bytes that each socket hasn't taken yet.
     private var unsent: [Int32: [UInt8]] = [:]
     private var closing: Set<Int32> = []
     private let input = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 16, alignment: 16)
