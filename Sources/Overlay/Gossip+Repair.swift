@@ -41,10 +41,10 @@ extension Gossip {
         if let index = ids.firstIndex(of: id) {
             updates[index].knownBy |= bit
             // Only one copy has arrived: if its sender fails, the next update is late.
-            if updates[index].copies < Limits.gossipCopiesWanted, nextSpec <= now,
+            if updates[index].copies < Limits.gossipCopiesWanted, nextGraft <= now,
                 now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {
-                nextSpec = now + Limits.gossipGraftInterval
+                nextGraft = now + Limits.gossipGraftInterval
                 effects.append(.say(.want([]), to: link))
             }
         } else if let index = gaps.firstIndex(where: { $0.id == id }) {

@@ -82,7 +82,7 @@ package struct Gossip: Sendable {
     var gaps: [Gap] = []
     var comparisonDue: MonotonicTime?
     var comparisons = 0
-    var nextSpec = MonotonicTime(nanoseconds: 0)
+    var nextGraft = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
     /// New updates go to all neighbours at once, and only renewals follow the tree: for domains of some hundred nodes, which have

@@ -113,7 +113,7 @@ extension PageFiles {
           return services.sort((a, b) => compare(a.label, b.label));
         }
 
-        // One for each caller and callee, over all ports and hosts. mesh's own traffic is left out.
+        // An edge for each caller and callee, over all ports and hosts. mesh's own traffic is left out.
         function knownCalls() {
           const calls = new Map();
           for (const edge of values('edges')[0]?.edges ?? []) {

@@ -14,7 +14,7 @@ extension PortProxy {
         _ connection: UnsafeMutablePointer<PortProxyConnection>, _ descriptor: Int32, _ events: UInt32
     ) {
         switch connection.pointee.stage {
-        case .sendingHeader: return sendHeader(connection)
+        case .awaitingHeader: return receiveHeader(connection)
         case .connecting:
             guard descriptor == connection.pointee.workload else { return }
             if Socket.failure(of: descriptor) != 0 {

@@ -28,10 +28,10 @@ extension PortProxy {
             // A client of a unix socket has no address.
             let source = peer ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
             let expectsHeader = rules.entries[entry].publication.expectsHeader
-            let connection = make(index, socket, source, expectsHeader ? .sendingHeader : .connecting)
+            let connection = make(index, socket, source, expectsHeader ? .awaitingHeader : .connecting)
             keep(connection, as: socket)
             if expectsHeader {
-                sendingHeader.append((connection, connection.pointee.number))
+                awaitingHeader.append((connection, connection.pointee.number))
                 _ = mesh_epoll_want(epoll, socket, PortProxy.both, 0)
             } else {
                 decide(connection)
@@ -117,7 +117,7 @@ extension PortProxy {
     }
 
     /// Reads the PROXY protocol header of a client that is itself a proxy.
-    func sendHeader(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+    func receiveHeader(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let count = recv(
             connection.pointee.client, scratch.baseAddress!, ProxyProtocol.headerBytesMaximum, Int32(MSG_PEEK)
         )

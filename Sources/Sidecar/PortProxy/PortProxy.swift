@@ -78,7 +78,7 @@ final class PortProxy: @unchecked Sendable {
     var again: [(UnsafeMutablePointer<PortProxyConnection>, UInt64, isFromClient: Bool)] = []
     /// Connections whose program isn't there yet.
     var waiting: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
-    var sendingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
+    var awaitingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
     /// Clients that were refused since the last rules; one record each.
     var refused: Set<IPAddress> = []
@@ -208,7 +208,7 @@ final class PortProxy: @unchecked Sendable {
     var pause: Int32 {
         if !again.isEmpty { return 0 }
         if !waiting.isEmpty || listeners.contains(where: \.isFull) { return 5 }
-        return sendingHeader.isEmpty && datagrams.isEmpty ? -1 : 1_000
+        return awaitingHeader.isEmpty && datagrams.isEmpty ? -1 : 1_000
     }
 
     func takeInbox() {
@@ -288,7 +288,7 @@ final class PortProxy: @unchecked Sendable {
     func decision(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
         // The proxy was admitted; the client behind it is judged once the header names it.
-        if connection.pointee.stage == .sendingHeader { return rules.entries[entry].decision }
+        if connection.pointee.stage == .awaitingHeader { return rules.entries[entry].decision }
         return rules.decision(entry, client: connection.pointee.source.address)
     }
 
@@ -304,9 +304,9 @@ final class PortProxy: @unchecked Sendable {
         waiting.removeAll(keepingCapacity: true)
         for (connection, number) in dials where connection.pointee.number == number { dial(connection) }
         let now = MonotonicTime.current()
-        if !sendingHeader.isEmpty {
-            sendingHeader.removeAll { connection, number in
-                guard connection.pointee.number == number, connection.pointee.stage == .sendingHeader else {
+        if !awaitingHeader.isEmpty {
+            awaitingHeader.removeAll { connection, number in
+                guard connection.pointee.number == number, connection.pointee.stage == .awaitingHeader else {
                     return true
                 }
                 guard now - connection.pointee.since > .seconds(10) else { return false }

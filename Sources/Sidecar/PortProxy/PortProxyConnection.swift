@@ -10,7 +10,7 @@ import Workloads
 struct PortProxyConnection {
     enum Stage {
         /// The client must first send its PROXY protocol header.
-        case sendingHeader
+        case awaitingHeader
         /// The workload hasn't answered yet.
         case connecting
         case open

@@ -43,7 +43,7 @@ final class LentFlow: WorkloadFlow, FlowMeter {
 
     var bytesSent: UInt64 { (counted ?? count()).sent }
     var bytesReceived: UInt64 { (counted ?? count()).received }
-    var answerTimeout: MonotonicTime.Duration? { account?.answerTimeout }
+    var answerLatency: MonotonicTime.Duration? { account?.answerLatency }
 
     /// The bytes that the workload has sent and received.
     private func count() -> (sent: UInt64, received: UInt64) {

@@ -165,7 +165,7 @@ final class SplicedFlow: WorkloadFlow {
         let answer = permit.firstSent.flatMap { sent in
             permit.firstReceived.map { sent - min($0, sent) }
         }
-        let account = FlowAccount(hasCallerEnded: caller.hasEnded, answerTimeout: answer)
+        let account = FlowAccount(hasCallerEnded: caller.hasEnded, answerLatency: answer)
         link?.send(.account(stream, account))
         link?.reset(stream, reason)
         owner.flowEnded(self, reason)

@@ -95,7 +95,7 @@ extension SidecarCore {
                 permit.firstSent.map { $0 < received ? max($0, acceptedAt) : acceptedAt } ?? acceptedAt
             return received - min(asked, received)
         }
-        let answer = measured ?? permit.meter?.answerTimeout
+        let answer = measured ?? permit.meter?.answerLatency
         let duration = (acceptedAt - flow.since) + (answer ?? .seconds(0))
         learn(of: target, flow.workload) {
             $0.succeeded()

@@ -24,7 +24,7 @@ package struct SpanSource: Hashable, Sendable {
 
 package enum FlowSpans {
     /// Whether a record is a span: flows that have ended, or never came about.
-    package static func isDuration(_ record: FlowRecord) -> Bool {
+    package static func isSpan(_ record: FlowRecord) -> Bool {
         switch record.event {
         case .close, .refused: true
         // A name that was only asked for is no flow.
@@ -45,7 +45,7 @@ package enum FlowSpans {
             }
             resourceSpans.field(2) { scopeSpans in
                 scopeSpans.field(1) { $0.field(1, text: "mesh") }
-                for record in records where isDuration(record) {
+                for record in records where isSpan(record) {
                     scopeSpans.field(2) { $0.write(record, of: source) }
                 }
             }

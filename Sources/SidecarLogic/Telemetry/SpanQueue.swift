@@ -33,7 +33,7 @@ package struct SpanQueue: Sendable {
     /// Takes ended flows; false where there is no room.
     @discardableResult
     package mutating func append(_ record: FlowRecord, at now: MonotonicTime) -> Bool {
-        guard FlowSpans.isDuration(record) else { return true }
+        guard FlowSpans.isSpan(record) else { return true }
         guard waiting.count + sending.count < Limits.spanQueueMaximum else {
             droppedCount &+= 1
             return false

@@ -63,7 +63,7 @@ package protocol FlowMeter: AnyObject {
     var bytesSent: UInt64 { get }
     var bytesReceived: UInt64 { get }
     /// The time from the caller's first bytes to the first answer, once known.
-    var answerTimeout: MonotonicTime.Duration? { get }
+    var answerLatency: MonotonicTime.Duration? { get }
 }
 
 package final class FlowPermit {

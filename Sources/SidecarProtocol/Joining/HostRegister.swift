@@ -166,13 +166,13 @@ package struct HostRegister: Sendable {
     }
 
     /// `web`, `web-2`, …: fresh machines often have one name.
-    private func freeName(_ spec: String, besides others: [String]) -> String {
+    private func freeName(_ wanted: String, besides others: [String]) -> String {
         let taken = Set(hosts.map(\.name) + others)
-        if !taken.contains(spec) { return spec }
+        if !taken.contains(wanted) { return wanted }
         var number = 2
         while true {
             let tail = "-\(number)"
-            var stem = spec.prefix(Limits.nameBytesMaximum - tail.count)
+            var stem = wanted.prefix(Limits.nameBytesMaximum - tail.count)
             while stem.hasSuffix("-") { stem.removeLast() }
             if !taken.contains(stem + tail) { return stem + tail }
             number += 1

@@ -27,11 +27,11 @@ package struct FlowAccount: Hashable, Sendable {
     /// The caller's program had ended its half.
     package var hasCallerEnded: Bool
     /// The time from the caller's first bytes to the first answer.
-    package var answerTimeout: MonotonicTime.Duration?
+    package var answerLatency: MonotonicTime.Duration?
 
-    package init(hasCallerEnded: Bool, answerTimeout: MonotonicTime.Duration?) {
+    package init(hasCallerEnded: Bool, answerLatency: MonotonicTime.Duration?) {
         self.hasCallerEnded = hasCallerEnded
-        self.answerTimeout = answerTimeout
+        self.answerLatency = answerLatency
     }
 }
 
@@ -228,8 +228,8 @@ extension FlowOpen {
 extension FlowAccount {
     /// Bits 1 (the caller had ended) and 2 (there was an answer), microseconds 4.
     fileprivate var encoded: [UInt8] {
-        var out: [UInt8] = [(hasCallerEnded ? 1 : 0) | (answerTimeout == nil ? 0 : 2)]
-        out.appendBigEndian(UInt32(clamping: (answerTimeout?.nanoseconds ?? 0) / 1_000))
+        var out: [UInt8] = [(hasCallerEnded ? 1 : 0) | (answerLatency == nil ? 0 : 2)]
+        out.appendBigEndian(UInt32(clamping: (answerLatency?.nanoseconds ?? 0) / 1_000))
         return out
     }
 
@@ -239,7 +239,7 @@ extension FlowAccount {
         let microseconds = UInt64(body.bigEndian(at: 1, as: UInt32.self))
         self.init(
             hasCallerEnded: body[0] & 1 != 0,
-            answerTimeout: body[0] & 2 == 0 ? nil : .init(nanoseconds: microseconds * 1_000))
+            answerLatency: body[0] & 2 == 0 ? nil : .init(nanoseconds: microseconds * 1_000))
     }
 }
 

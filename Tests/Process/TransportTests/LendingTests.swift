@@ -57,7 +57,7 @@ struct LendingTests {
         let own = KeptEnd()
         let end = KeptEnd()
         let id = try pair.openStream(to: end, from: own)
-        let account = FlowAccount(hasCallerEnded: true, answerTimeout: .milliseconds(7))
+        let account = FlowAccount(hasCallerEnded: true, answerLatency: .milliseconds(7))
         try pair.until("the stream is there") { pair.callee?.streamCount == 1 }
         try pair.run {
             pair.callee?.send(.account(id, account))

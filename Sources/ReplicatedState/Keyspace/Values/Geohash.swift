@@ -131,20 +131,20 @@ extension Geohash.Coordinates {
         let quarter = width / 4 / Self.earthRadius
         let sine = quarter < Double.pi / 2 ? Trigonometry.sine(quarter) / shortest : 1
         let own = Geohash(self).number
-        var durations = [(-Geohash.longitudeMaximum, Geohash.longitudeMaximum)]
+        var longitudes = [(-Geohash.longitudeMaximum, Geohash.longitudeMaximum)]
         if sine < 1 {
             let wide = 2 * Trigonometry.arcsine(sine) * (180 / Double.pi) + 1e-5
             let west = longitude - wide
             let east = longitude + wide
             if west < -180, east <= 180 {
-                durations = [(-180, east), (west + 360, 180)]
+                longitudes = [(-180, east), (west + 360, 180)]
             } else if east > 180, west >= -180 {
-                durations = [(-180, east - 360), (west, 180)]
+                longitudes = [(-180, east - 360), (west, 180)]
             } else if west >= -180, east <= 180 {
-                durations = [(west, east)]
+                longitudes = [(west, east)]
             }
         }
-        return durations.flatMap { Self.squares($0.0, $0.1, south, north) }.sorted { one, two in
+        return longitudes.flatMap { Self.squares($0.0, $0.1, south, north) }.sorted { one, two in
             if one.contains(own) != two.contains(own) { return one.contains(own) }
             return one.lowerBound < two.lowerBound
         }

@@ -103,14 +103,14 @@ struct HyperLogLog {
 
         /// The run at `position`. Of a long run that is cut off the missing byte counts as 0, which is what Redis
         /// finds behind the end of its strings.
-        init(_ bytes: [UInt8], at directories: Int) {
-            let byte = bytes[directories]
+        init(_ bytes: [UInt8], at position: Int) {
+            let byte = bytes[position]
             if byte & 0x80 != 0 {
                 self.init(value: byte >> 2 & 31 + 1, count: Int(byte & 3) + 1)
             } else if byte & 0x40 == 0 {
                 self.init(value: 0, count: Int(byte) + 1)
             } else {
-                let low = directories + 1 < bytes.count ? Int(bytes[directories + 1]) : 0
+                let low = position + 1 < bytes.count ? Int(bytes[position + 1]) : 0
                 self.init(value: 0, count: (Int(byte & 63) << 8 | low) + 1)
                 width = 2
             }

@@ -124,7 +124,6 @@ struct ImageTests {
                 grep CapBnd /proc/self/status
                 """
             let seen = try await mesh.host("mesh", "exec", "web", "sh", "-c", look)
-            // Whose one id is the user's, owns all.
             let wrote = "wrote /run/fast\nwrote /data\n"
             #expect(
                 seen.output == "33\n33\n/made/here\nmy-host\n2 x y /var/www\na page\nfrom the image\n" + wrote

@@ -30,7 +30,7 @@ struct SplicedFlowTests {
             #expect(await pair.eventually { $0.calleeEnd == .finished && $0.callerEnd == .finished })
             #expect(await pair.run { [$0.lent.bytesSent, $0.lent.bytesReceived] } == [5, 19])
             #expect(await pair.run { [$0.permit.bytesReceived, $0.permit.bytesSent] } == [5, 19])
-            #expect(await pair.run { $0.lent.answerTimeout != nil })
+            #expect(await pair.run { $0.lent.answerLatency != nil })
         }
     }
 
