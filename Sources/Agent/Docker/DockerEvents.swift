@@ -1,5 +1,6 @@
 // `GET /events`: the differences between the project's containers from one second to the next.
 
+import HostClient
 import HostSupport
 import Workloads
 
@@ -11,10 +12,15 @@ struct DockerEvents {
 
     func send(to stream: HTTPStream, from first: [DockerContainer]) {
         var known = first
+        var watch = RevisionWatch(project.paths)
+        var isStale: Bool = true
         while until.map({ WallClock.now() * 1_000 < $0 }) != false {
             guard stream.wait(milliseconds: 1_000) else { return }
+            if watch.waitForChange(milliseconds: 0) { isStale = true }
+            if !watch.isOpen { watch = RevisionWatch(project.paths) }
             // While the runner starts again nothing is known, and nothing has ended.
-            guard let current = try? project.containers() else { continue }
+            guard isStale, let current = try? project.containers() else { continue }
+            isStale = false
             for (container, action) in DockerEvents.changes(from: known, to: current)
             where filters.admits(container, action: action) {
                 let event = DockerEvents.event(container, action, at: WallClock.now())

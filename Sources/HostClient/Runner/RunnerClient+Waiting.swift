@@ -38,7 +38,7 @@ extension RunnerClient {
             // A large domain changes all the time, and its runner needs time for other work than these checks.
             usleep(UInt32(min(200, max(10, now - begin))) * 1_000)
             watch = watch ?? RevisionWatch(paths)
-            watch?.waitForChange(before: min(now + recheck, deadline ?? .max))
+            watch?.waitForChange(milliseconds: min(now + recheck, deadline ?? .max) - monotonicMilliseconds())
         }
     }
 
@@ -53,31 +53,5 @@ extension RunnerClient {
         }
         guard let result else { preconditionFailure("a wait without a deadline has ended early") }
         return result
-    }
-}
-
-/// A connection with one unanswered `RunnerRequest.watch`.
-private final class RevisionWatch {
-    /// Nil if the runner can't be watched: it is of an earlier release, has too many watchers, or has ended.
-    private var connection: FrameConnection?
-
-    init(_ paths: MeshPaths) {
-        connection = try? FrameConnection(
-            paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)
-        connection?.send(RunnerRequest.watch(after: 0).encoded())
-    }
-
-    /// Returns at once if the runner can't be watched, so that the caller polls.
-    func waitForChange(before deadline: Int) {
-        guard connection?.awaitInput(milliseconds: max(0, deadline - monotonicMilliseconds())) == true else {
-            return
-        }
-        guard case .frame(let bytes)? = connection?.receive(within: 30),
-            case .revision(let revision)? = try? RunnerAnswer(canonical: bytes)
-        else {
-            connection = nil
-            return
-        }
-        connection?.send(RunnerRequest.watch(after: revision).encoded())
     }
 }

@@ -1,0 +1,33 @@
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+/// A connection with one unanswered `RunnerRequest.watch`.
+package final class RevisionWatch {
+    /// Nil if the runner can't be watched: it is of an earlier release, has too many watchers, or has ended.
+    private var connection: FrameConnection?
+
+    package var isOpen: Bool { connection != nil }
+
+    package init(_ paths: MeshPaths) {
+        connection = try? FrameConnection(
+            paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)
+        connection?.send(RunnerRequest.watch(after: 0).encoded())
+    }
+
+    /// Returns false if nothing has changed in that time. Returns true at once if the runner can't be watched, so that the caller polls.
+    @discardableResult
+    package func waitForChange(milliseconds: Int) -> Bool {
+        if connection?.awaitInput(milliseconds: max(0, milliseconds)) == false { return false }
+        if case .frame(let bytes)? = connection?.receive(within: 30),
+            case .revision(let revision)? = try? RunnerAnswer(canonical: bytes)
+        {
+            connection?.send(RunnerRequest.watch(after: revision).encoded())
+        } else {
+            connection = nil
+        }
+        return true
+    }
+}
