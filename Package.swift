@@ -145,7 +145,9 @@ let productTargets: [Target] = [
     command("Applications", ["Identity", "Primitives", "Workloads"]),
     command(
         "HostSupport", ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"]),
-    command("ConfigFiles", ["HostSupport", "Identity", "Primitives", "SidecarProtocol", "Workloads", yams]),
+    command(
+        "ConfigFiles",
+        ["HostSupport", "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Workloads", yams]),
     command(
         "HostClient",
         [
@@ -241,7 +243,7 @@ let testTargets: [Target] = [
         [
             "Agent", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient", "HostSupport",
             "Identity", "Images", "Inspection", "MeshCommand", "Placement", "Primitives", "SeededInput",
-            "SidecarProtocol", "Simulator", "Sites", "Workloads", argumentParser,
+            "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
 
     support(

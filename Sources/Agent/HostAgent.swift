@@ -197,7 +197,7 @@ final class HostAgent {
         let unfinished = HeldCopy.abandoned(besides: records.all.filter(\.isCopy), paths)
         if !unfinished.isEmpty { start("unfinished copies") { HeldCopy.remove(abandoned: unfinished) } }
         let used = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
-        let unused = entries(of: paths.snapshotsDirectory).filter {
+        let unused = FileBytes.names(in: paths.snapshotsDirectory).filter {
             $0.hasPrefix("own-") && !$0.hasSuffix(".lock")
         }
         .map { "\(paths.snapshotsDirectory)/\($0)" }.filter { !used.contains($0) }

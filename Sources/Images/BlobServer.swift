@@ -37,8 +37,8 @@ package enum BlobServer {
             else { throw .unknown }
             send(connection, request, file, Int(status.st_size))
         } catch {
-            _ = writeAll(
-                connection, HTTPMessageHead.encodeResponse(error.rawValue, fields: ["Content-Length: 0"]))
+            _ = FileBytes.write(
+                HTTPMessageHead.encodeResponse(error.rawValue, fields: ["Content-Length: 0"]), to: connection)
         }
     }
 
@@ -50,7 +50,7 @@ package enum BlobServer {
         ]
         let head = HTTPMessageHead.encodeResponse(
             start > 0 ? "206 Partial Content" : "200 OK", fields: range + fields)
-        guard writeAll(connection, head), !request.isHead else { return }
+        guard FileBytes.write(head, to: connection), !request.isHead else { return }
         var offset = off_t(start)
         while offset < size {
             let count = sendfile(connection, file, &offset, size - Int(offset))

@@ -32,7 +32,7 @@ struct BlobStaging {
             keepDownloadedLayers()
             throw error
         }
-        for name in entries(of: own) {
+        for name in FileBytes.names(in: own) {
             let path = "\(own)/\(name)"
             let isKnown = FileStatus(path, followsLink: false)?.isLink == true
             guard isKnown || Durable.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
@@ -52,7 +52,7 @@ struct BlobStaging {
     /// Includes layers of copies that were killed, or still run. A layer gets its name only when it is whole.
     private func keepDownloadedLayers() {
         // Names with a dot are unpacked trees and converted layouts.
-        for copy in entries(of: paths.comingImagesDirectory) where !copy.contains(".") {
+        for copy in FileBytes.names(in: paths.comingImagesDirectory) where !copy.contains(".") {
             let directory = "\(paths.comingImagesDirectory)/\(copy)/blobs/sha256"
             for name in layers(in: directory) { link("\(directory)/\(name)", "\(shared)/\(name)") }
         }
@@ -60,7 +60,7 @@ struct BlobStaging {
 
     /// The files that can't be a manifest, whole or damaged.
     private func layers(in directory: String) -> [String] {
-        entries(of: directory).filter { name in
+        FileBytes.names(in: directory).filter { name in
             let file = open("\(directory)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
             guard file >= 0 else { return false }
             defer { close(file) }

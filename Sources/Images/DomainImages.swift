@@ -188,7 +188,7 @@ package struct HostCall {
         var piece = Array(head.rest)
         var buffer = [UInt8](repeating: 0, count: 1 << 18)
         while true {
-            guard piece.count <= left, writeAll(file, piece) else {
+            guard piece.count <= left, FileBytes.write(piece, to: file) else {
                 throw errno == ENOSPC || errno == EDQUOT
                     ? WriteFailure.full("it")
                     : CommandError("it can't be saved: \(errorText(errno))", fix: "")

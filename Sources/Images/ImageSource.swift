@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package struct ImageSource {
@@ -79,8 +80,9 @@ package struct ImageSource {
 
     /// Changes as long as something arrives.
     private static func progress(in layout: String) -> String {
-        entries(of: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }.joined(separator: ",")
-            + " \(entries(of: layout + "/blobs/sha256").count)"
+        FileBytes.names(in: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }.joined(
+            separator: ",")
+            + " \(FileBytes.names(in: layout + "/blobs/sha256").count)"
     }
 
     /// The image's configuration before skopeo converts it to OCI, which has no health check; null if there is none.

@@ -39,7 +39,7 @@ package struct ImageStore {
     }
 
     private func images(in directory: String) -> [StoredImage] {
-        entries(of: directory).filter { !$0.contains(".") }.compactMap {
+        FileBytes.names(in: directory).filter { !$0.contains(".") }.compactMap {
             let bytes = try? FileContent.read("\(directory)/\($0)", atMost: Limits.imageDocumentBytesMaximum)
             return bytes.flatMap { try? StoredImage(canonical: $0) }
         }.sorted { $0.title < $1.title }
@@ -243,9 +243,11 @@ package struct ImageStore {
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
         let known = images() + prunePinned()
-        var over = entries(of: paths.comingImagesDirectory).map { "\(paths.comingImagesDirectory)/\($0)" }
+        var over = FileBytes.names(in: paths.comingImagesDirectory).map {
+            "\(paths.comingImagesDirectory)/\($0)"
+        }
         let trees = Set(known.map(paths.imageTree))
-        for name in entries(of: paths.imageTreesDirectory) {
+        for name in FileBytes.names(in: paths.imageTreesDirectory) {
             let location = "\(paths.imageTreesDirectory)/\(name)"
             let tree = open(location, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
             if !trees.contains(location), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 {
@@ -255,7 +257,7 @@ package struct ImageStore {
         }
         let hashes = Set(known.map(\.hash))
         var needed: Set<String> = []
-        for hash in entries(of: paths.imageLayoutsDirectory) {
+        for hash in FileBytes.names(in: paths.imageLayoutsDirectory) {
             let layout = "\(paths.imageLayoutsDirectory)/\(hash)"
             if hashes.contains(hash) {
                 needed.formUnion(
@@ -265,7 +267,7 @@ package struct ImageStore {
             }
         }
         let blobs = paths.imageBlobsDirectory + "/sha256"
-        for blob in entries(of: blobs) where !needed.contains(blob) { unlink("\(blobs)/\(blob)") }
+        for blob in FileBytes.names(in: blobs) where !needed.contains(blob) { unlink("\(blobs)/\(blob)") }
         guard !over.isEmpty else { return }
         _ = try UserNamespaceRun.removeTrees(over)
     }

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Primitives
+import SystemIO
 import Workloads
 
 package struct SavedImages {
@@ -52,7 +53,9 @@ package struct SavedImages {
         defer { if file >= 0 { Glibc.close(file) } }
         var buffer = [UInt8](repeating: 0, count: 1 << 20)
         while file >= 0, case let count = read(STDIN_FILENO, &buffer, buffer.count), count > 0 {
-            guard writeAll(file, Array(buffer[..<count])) else { throw WriteFailure.full("standard input") }
+            guard FileBytes.write(Array(buffer[..<count]), to: file) else {
+                throw WriteFailure.full("standard input")
+            }
         }
     }
 

@@ -10,6 +10,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import SystemIO
 
 package struct TreeLinks {
     /// The hidden subcommand that `ImageStore` starts.
@@ -40,7 +41,7 @@ package struct TreeLinks {
         guard new >= 0, other >= 0, depth < TreeLinks.depthMaximum, fstat(new, &directory) == 0 else {
             return
         }
-        for name in entries(of: "/proc/self/fd/\(new)") {
+        for name in FileBytes.names(in: "/proc/self/fd/\(new)") {
             var ours = stat()
             var theirs = stat()
             guard fstatat(new, name, &ours, AT_SYMLINK_NOFOLLOW) == 0,

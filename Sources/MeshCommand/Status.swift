@@ -4,6 +4,7 @@ import HostSupport
 import Identity
 import Inspection
 import Primitives
+import SystemIO
 import Workloads
 
 struct Status: Command {
@@ -73,7 +74,7 @@ extension CompletionKind {
     static var workloads: CompletionKind {
         .custom { _, _, _ in
             let directory = MeshPaths.current().instancesDirectory
-            let names = entries(of: directory).compactMap { entry -> String? in
+            let names = FileBytes.names(in: directory).compactMap { entry -> String? in
                 Instance(directory: directory + "/" + entry, status: .failure(.gone)).configuration?.workload
                     .name
             }

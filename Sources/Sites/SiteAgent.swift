@@ -11,6 +11,7 @@ import HostClient
 import HostSupport
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package final class SiteAgent {
@@ -76,7 +77,7 @@ package final class SiteAgent {
             .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
         host.status.hasKeys = HostPeer.own(paths)?.mayRunEverything ?? true
-        let keys = entries(of: paths.ordersDirectory(.domain)).filter {
+        let keys = FileBytes.names(in: paths.ordersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }
         for order in keys.compactMap({ StoredOrders.order($0, .domain, in: paths) }) {

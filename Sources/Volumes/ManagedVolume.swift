@@ -3,6 +3,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import SystemIO
 import Workloads
 
 /// A directory that mesh keeps for the workloads of one namespace: `shop/data`.
@@ -21,8 +22,8 @@ package struct ManagedVolume {
 
     package static func all(in paths: MeshPaths) -> [ManagedVolume] {
         let root = paths.state + "/volumes"
-        return entries(of: root).filter { !$0.hasPrefix(".") }.flatMap { namespace in
-            entries(of: "\(root)/\(namespace)").filter { !$0.hasPrefix(".") }.map {
+        return FileBytes.names(in: root).filter { !$0.hasPrefix(".") }.flatMap { namespace in
+            FileBytes.names(in: "\(root)/\(namespace)").filter { !$0.hasPrefix(".") }.map {
                 ManagedVolume(namespace: namespace, name: $0, directory: "\(root)/\(namespace)/\($0)")
             }
         }

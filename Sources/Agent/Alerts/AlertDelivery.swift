@@ -39,7 +39,8 @@ package enum AlertDelivery {
         let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
         let file = mesh_memory_file("options")
         defer { close(file) }
-        guard writeAll(file, Array(request.configuration.utf8)), fcntl(file, F_SETFD, 0) == 0 else {
+        guard FileBytes.write(Array(request.configuration.utf8), to: file), fcntl(file, F_SETFD, 0) == 0
+        else {
             throw Failure(kind: .other, detail: errorText(errno))
         }
         let words = [
@@ -47,7 +48,7 @@ package enum AlertDelivery {
             "--output", "/dev/null",
             "--write-out", "%{response_code}", "--config", "/proc/self/fd/\(file)",
         ]
-        let input = ToolRun.Pipe(STDIN_FILENO) { _ = writeAll($0, Array(request.body.utf8)) }
+        let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(request.body.utf8), to: $0) }
         guard let run = try? ToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
         let code = run.status >> 8 & 0xFF
         let answer = Int(String(decoding: run.output, as: UTF8.self)) ?? 0

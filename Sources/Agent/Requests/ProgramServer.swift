@@ -54,7 +54,7 @@ final class ProgramServer {
             if let program = order.program { words.append(Array("--program=\(program)".utf8)) }
             // Not on the command line, which every user of this host can read.
             let file = mesh_memory_file("variables")
-            guard file >= 0, writeAll(file, order.encoded()), fcntl(file, F_SETFD, 0) == 0 else {
+            guard file >= 0, FileBytes.write(order.encoded(), to: file), fcntl(file, F_SETFD, 0) == 0 else {
                 throw CommandError("the request is too large", fix: "shorten the command")
             }
             variables = [Array("\(OrderedRun.orderVariable)=\(file)".utf8)]

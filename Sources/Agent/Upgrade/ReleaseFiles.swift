@@ -40,7 +40,7 @@ package enum ReleaseFile: String, CaseIterable {
                     throw CommandError("\(rawValue) has more than 1 GiB", fix: "name a release of mesh")
                 }
                 hash.update(piece)
-                guard writeAll(file, piece) else { throw unwritten(in: directory) }
+                guard FileBytes.write(piece, to: file) else { throw unwritten(in: directory) }
             }
             guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: directory) }
             let found = hash.finalize().hex
@@ -74,7 +74,7 @@ package enum ReleaseFile: String, CaseIterable {
     }
 
     static func removeAll(in directory: String) {
-        for name in entries(of: directory) { unlink(directory + "/" + name) }
+        for name in FileBytes.names(in: directory) { unlink(directory + "/" + name) }
     }
 
     private func fresh(in directory: String) -> String { "\(directory)/.\(rawValue).new" }

@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package struct DeviceCatalog {
@@ -18,7 +19,9 @@ package struct DeviceCatalog {
 
     package init(_ directories: [String]) {
         self.directories = directories
-        for path in directories.flatMap({ directory in entries(of: directory).map { "\(directory)/\($0)" } })
+        for path in directories.flatMap({ directory in
+            FileBytes.names(in: directory).map { "\(directory)/\($0)" }
+        })
         where [".json", ".yaml", ".yml"].contains(where: path.hasSuffix) {
             do {
                 files.append(

@@ -87,7 +87,7 @@ package struct AppliedPrograms {
                 }
                 guard bytes.count <= Limits.configurationBytesMaximum else { return bytes }
                 return (try? SavedText.utf8(bytes)) ?? bytes
-            }, list: entries(of:))
+            }, list: FileBytes.names(in:))
     }
 
     private func workload(_ program: PlannedProgram, namespace: String) throws -> AppliedWorkload {

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Primitives
+import SystemIO
 import Workloads
 
 package enum AppliedTimes {
@@ -28,12 +29,12 @@ package enum AppliedTimes {
         else { return nil }
         let parts = zone.split(separator: "/")
         let directory = parts.count > 1 ? "/\(parts[0])" : ""
-        let known = entries(of: zones + directory)
+        let known = FileBytes.names(in: zones + directory)
         let near = Spelling.nearest(to: String(parts[parts.count - 1]), among: known)
         return ConfigurationError(
             "the time zone \(zone) isn't known here",
             fix: near.map { "did you mean \(directory.dropFirst())\(directory.isEmpty ? "" : "/")\($0)?" }
-                ?? (known.isEmpty && entries(of: zones).isEmpty
+                ?? (known.isEmpty && FileBytes.names(in: zones).isEmpty
                     ? "install tzdata, or write UTC"
                     : "write a name such as Europe/Berlin; \(zones) has them all"))
     }

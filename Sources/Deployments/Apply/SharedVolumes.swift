@@ -8,6 +8,7 @@ import HostSupport
 import Identity
 import Images
 import Primitives
+import SystemIO
 import Workloads
 
 package enum SharedVolumes {
@@ -68,7 +69,7 @@ package enum SharedVolumes {
         for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
             let location = paths.volumeDirectory(volume.name, of: volume.owner.namespace)
             let changes = paths.managedChangesDirectory(volume.owner)
-            let former = entries(of: changes).sorted().map {
+            let former = FileBytes.names(in: changes).sorted().map {
                 MeshPaths.imageVolume(at: volume.target, in: "\(changes)/\($0)")
             }
             .first { FileStatus($0, followsLink: false)?.isDirectory == true }

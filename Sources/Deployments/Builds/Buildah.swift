@@ -21,7 +21,7 @@ struct Buildah {
         }
         (self.paths, directory) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
         // A build that was interrupted has left its directory, which may hold a secret and a whole image.
-        for name in entries(of: paths.state + "/builds") {
+        for name in FileBytes.names(in: paths.state + "/builds") {
             guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
             else { continue }
             _ = try? removeTree("\(paths.state)/builds/\(name)")

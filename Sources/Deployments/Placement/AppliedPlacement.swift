@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 package enum AppliedPlacement {
@@ -119,7 +120,7 @@ package enum AppliedPlacement {
     private static func files(_ path: String, as name: String, _ room: inout Int) -> [CarriedFile]? {
         guard FileStatus(path)?.isDirectory == true else { return file(path, as: name, &room).map { [$0] } }
         var found: [CarriedFile] = []
-        for entry in entries(of: path) {
+        for entry in FileBytes.names(in: path) {
             guard let files = files("\(path)/\(entry)", as: "\(name)/\(entry)", &room) else { return nil }
             found += files
         }

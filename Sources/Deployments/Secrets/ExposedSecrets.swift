@@ -6,6 +6,7 @@ import Identity
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 package enum ExposedSecrets {
@@ -16,7 +17,7 @@ package enum ExposedSecrets {
             host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
         let earlier = EarlierHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
         var hasOthers = false
-        let lines: [String] = entries(of: paths.ordersDirectory(.domain)).sorted().compactMap { key in
+        let lines: [String] = FileBytes.names(in: paths.ordersDirectory(.domain)).sorted().compactMap { key in
             guard key.hasPrefix(PlacementOrder.keyPrefix),
                 let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
                 !IdentityPattern.meshOwn.matches(spec.workload)

@@ -45,7 +45,7 @@ package struct OrderedRun {
         input = streams.input
         outputs = streams.outputs
         let file = mesh_memory_file("order")
-        guard file >= 0, writeAll(file, order.encoded()) else {
+        guard file >= 0, FileBytes.write(order.encoded(), to: file) else {
             throw CommandError("the request is too large: \(errorText(errno))", fix: "shorten the command")
         }
         let request = ProgramRequest.begin.encoded()

@@ -3,6 +3,7 @@
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 extension Instance {
@@ -32,7 +33,7 @@ extension Instance {
             let launcher = Instance.launch(in: directory)?.process
         else { return nil }
         let parent = FilePath.directory(of: paths.managedDirectory(name))
-        for entry in entries(of: parent) where InstanceName(entry).workload == name.name {
+        for entry in FileBytes.names(in: parent) where InstanceName(entry).workload == name.name {
             let record = (try? FileContent.read("\(parent)/\(entry)/launch", atMost: 256)) ?? []
             if record.starts(with: "\(launcher) ".utf8) { return InstanceName(entry).number ?? 0 }
         }

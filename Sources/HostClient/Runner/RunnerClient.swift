@@ -80,7 +80,7 @@ package final class RunnerClient {
     {
         if let client = try current(directories.paths) { return client }
         let directoryPaths = [directories.paths.managedDirectory, directories.paths.ordersDirectory(.host)]
-        return directoryPaths.allSatisfy { entries(of: $0).isEmpty } ? nil : try started(directories)
+        return directoryPaths.allSatisfy { FileBytes.names(in: $0).isEmpty } ? nil : try started(directories)
     }
 
     /// From now on no request is sent twice: for a command that only looks, and waits for no change.

@@ -4,6 +4,7 @@ import ConfigFiles
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 package enum StoredOrders {
@@ -44,15 +45,15 @@ package enum StoredOrders {
     /// The specs of all workloads, also of those that an earlier release keeps without an order.
     package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
         var specs: [WorkloadName: WorkloadSpec] = [:]
-        for namespace in entries(of: paths.managedDirectory) {
-            for name in entries(of: "\(paths.managedDirectory)/\(namespace)") {
+        for namespace in FileBytes.names(in: paths.managedDirectory) {
+            for name in FileBytes.names(in: "\(paths.managedDirectory)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
                 specs[workload] = WorkloadSpec.kept(workload, in: paths)
             }
         }
         for scope in [OrderScope.domain, .host] {
-            for key in entries(of: paths.ordersDirectory(scope)) where key.hasPrefix(PlacementOrder.keyPrefix)
-            {
+            for key in FileBytes.names(in: paths.ordersDirectory(scope))
+            where key.hasPrefix(PlacementOrder.keyPrefix) {
                 if let spec = order(key, scope, in: paths)?.spec { specs[spec.workload] = spec }
             }
         }

@@ -4,6 +4,7 @@ import Glibc
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 /// A running instance, as its directory and its sidecar tell of it.
@@ -85,7 +86,7 @@ extension Instance {
 
     /// The directories of all instances, including ended ones.
     package static func directories(in paths: MeshPaths) -> [String] {
-        let own = entries(of: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
+        let own = FileBytes.names(in: paths.instancesDirectory).map { paths.instancesDirectory + "/" + $0 }
         return geteuid() == 0 ? own + ofOtherUsers(paths) : own
     }
 
@@ -93,10 +94,10 @@ extension Instance {
     /// followed.
     private static func ofOtherUsers(_ paths: MeshPaths) -> [String] {
         let top = paths.runtime + "/user"
-        return entries(of: top).flatMap { user -> [String] in
+        return FileBytes.names(in: top).flatMap { user -> [String] in
             guard let owner = uid_t(user) else { return [] }
             let instances = "\(top)/\(user)/instances"
-            return entries(of: instances).map { instances + "/" + $0 }.filter { directory in
+            return FileBytes.names(in: instances).map { instances + "/" + $0 }.filter { directory in
                 let socket = directory + "/" + MeshPaths.adminSocketName
                 return isOwn(instances, S_IFDIR, owner) && isOwn(directory, S_IFDIR, owner)
                     && isOwn(socket, S_IFSOCK, owner)

@@ -19,7 +19,7 @@ package struct VolumeRecords {
     package static var clock: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
 
     package var all: [VolumeRecord] {
-        entries(of: paths.volumeRecordsDirectory).filter { !$0.contains(".") }.compactMap { name in
+        FileBytes.names(in: paths.volumeRecordsDirectory).filter { !$0.contains(".") }.compactMap { name in
             let bytes = try? FileContent.read("\(paths.volumeRecordsDirectory)/\(name)", atMost: 1 << 16)
             return bytes.flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
         }

@@ -39,7 +39,7 @@ package enum FileContent {
 
 package enum StandardOutput {
     package static func write(_ bytes: [UInt8]) throws(CommandError) {
-        guard writeAll(STDOUT_FILENO, bytes) else {
+        guard FileBytes.write(bytes, to: STDOUT_FILENO) else {
             throw CommandError(
                 "standard output can't be written: \(errorText(errno))", fix: "check where it leads")
         }
@@ -49,13 +49,8 @@ package enum StandardOutput {
 package enum StandardError {
     /// A failed write is ignored: there is nowhere to report it.
     package static func write(_ text: String) {
-        _ = writeAll(STDERR_FILENO, Array(SecretSources.masked(text).utf8))
+        _ = FileBytes.write(Array(SecretSources.masked(text).utf8), to: STDERR_FILENO)
     }
-}
-
-/// False with errno where not everything could be written.
-package func writeAll(_ descriptor: Int32, _ bytes: [UInt8]) -> Bool {
-    FileBytes.write(bytes, to: descriptor)
 }
 
 package func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }

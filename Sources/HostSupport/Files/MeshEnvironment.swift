@@ -36,32 +36,6 @@ extension MeshPaths {
 
 }
 
-/// The result of stat(2) for a path.
-package struct FileStatus {
-    package let owner: UInt32
-    package let size: Int
-    package let modified: Int
-    private let mode: mode_t
-
-    /// Nil where stat(2) fails, mostly because there is no such path.
-    package init?(_ path: String, followsLink: Bool = true) {
-        var status = stat()
-        guard (followsLink ? stat(path, &status) : lstat(path, &status)) == 0 else { return nil }
-        owner = status.st_uid
-        size = Int(status.st_size)
-        modified = Int(status.st_mtim.tv_sec)
-        mode = status.st_mode
-    }
-
-    package var permissions: UInt32 { mode & 0o7777 }
-    package var isDirectory: Bool { mode & S_IFMT == S_IFDIR }
-    package var isLink: Bool { mode & S_IFMT == S_IFLNK }
-    package var isCharacterDevice: Bool { mode & S_IFMT == S_IFCHR }
-}
-
-/// The names in a directory, sorted; empty where it can't be read.
-package func entries(of directory: String) -> [String] { FileBytes.names(in: directory) }
-
 /// The kernel's host name; empty if it has none.
 package func ownHostName() -> String {
     var name = [UInt8](repeating: 0, count: 256)

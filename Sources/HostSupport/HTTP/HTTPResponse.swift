@@ -52,17 +52,18 @@ package struct HTTPStream {
 
     /// Sends the head; nil where the client has gone.
     package init?(_ response: HTTPResponse, to connection: Int32) {
-        guard writeAll(connection, response.head(isStream: true)) else { return nil }
+        guard FileBytes.write(response.head(isStream: true), to: connection) else { return nil }
         self.connection = connection
     }
 
     /// False where the client has gone.
     package func send(_ bytes: [UInt8]) -> Bool {
         bytes.isEmpty
-            || writeAll(connection, Array("\(String(bytes.count, radix: 16))\r\n".utf8) + bytes + "\r\n".utf8)
+            || FileBytes.write(
+                Array("\(String(bytes.count, radix: 16))\r\n".utf8) + bytes + "\r\n".utf8, to: connection)
     }
 
-    package func end() { _ = writeAll(connection, Array("0\r\n\r\n".utf8)) }
+    package func end() { _ = FileBytes.write(Array("0\r\n\r\n".utf8), to: connection) }
 
     /// Waits until the time is over; false as soon as the client has gone.
     package func wait(milliseconds: Int) -> Bool {

@@ -84,8 +84,10 @@ package struct HTTPServer {
         let request: Request? = try? Request(item: item)
         let response =
             request.map(respond) ?? .text(.badRequest, "this is not HTTP/1, or its head has more than 64 KiB")
-        if let response, writeAll(connection, response.head(isStream: false)), request?.method != "HEAD" {
-            _ = writeAll(connection, response.body)
+        if let response, FileBytes.write(response.head(isStream: false), to: connection),
+            request?.method != "HEAD"
+        {
+            _ = FileBytes.write(response.body, to: connection)
         }
         // A body that is left unread would reset the connection, and the answer with it.
         shutdown(connection, Int32(SHUT_WR))

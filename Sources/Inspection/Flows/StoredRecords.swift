@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package struct StoredRecords {
@@ -16,9 +17,9 @@ package struct StoredRecords {
     /// - Parameter root: a directory of namespaces.
     package static func all(under root: String) -> [StoredRecords] {
         var files: [(modified: Int, file: StoredRecords)] = []
-        for namespace in entries(of: root) {
-            for name in entries(of: "\(root)/\(namespace)") {
-                for entry in entries(of: "\(root)/\(namespace)/\(name)") {
+        for namespace in FileBytes.names(in: root) {
+            for name in FileBytes.names(in: "\(root)/\(namespace)") {
+                for entry in FileBytes.names(in: "\(root)/\(namespace)/\(name)") {
                     // A rotated file is `INSTANCE.jsonl.1` and so on.
                     guard let dot = entry.firstIndex(of: "."), entry[dot...].hasPrefix(".jsonl") else {
                         continue

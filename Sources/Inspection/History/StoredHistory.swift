@@ -35,7 +35,7 @@ package struct StoredHistory {
         }
         let own = ImageHost.name(paths)
         read(paths.ownHistoryDirectory, of: own, nil)
-        let hosts = isWhole ? entries(of: paths.otherHistoriesDirectory).filter { $0 != own } : []
+        let hosts = isWhole ? FileBytes.names(in: paths.otherHistoriesDirectory).filter { $0 != own } : []
         let key = hosts.isEmpty ? nil : try? OperatorKey.own(paths)
         for host in hosts {
             read("\(paths.otherHistoriesDirectory)/\(host)", of: host, key.map { SealKey(of: $0.key) })
@@ -46,7 +46,7 @@ package struct StoredHistory {
     private mutating func read(_ directory: String, of host: String, _ reader: SealKey?) {
         // An entry that has moved to another page may be in both for a moment.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
-        for name in entries(of: directory) where Int(name) != nil {
+        for name in FileBytes.names(in: directory) where Int(name) != nil {
             let bytes = FileBytes.read("\(directory)/\(name)", limit: Limits.sharedPageBytesMaximum)
             guard var page = bytes.flatMap(HistoryPage.init(canonical:)) else {
                 damaged.append("\(directory)/\(name)")

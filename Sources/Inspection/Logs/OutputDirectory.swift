@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package struct OutputDirectory {
@@ -18,12 +19,14 @@ package struct OutputDirectory {
     /// Every directory of this user's; root's command sees those of users whom root's launcher served, too.
     package static func all(in paths: MeshPaths) -> [OutputDirectory] {
         var states = [paths.state]
-        if geteuid() == 0 { states += entries(of: paths.state + "/user").map { "\(paths.state)/user/\($0)" } }
+        if geteuid() == 0 {
+            states += FileBytes.names(in: paths.state + "/user").map { "\(paths.state)/user/\($0)" }
+        }
         return states.flatMap { state -> [OutputDirectory] in
             let root = state + "/logs"
-            return entries(of: root).flatMap { namespace in
-                entries(of: "\(root)/\(namespace)").flatMap { name in
-                    entries(of: "\(root)/\(namespace)/\(name)").map { number in
+            return FileBytes.names(in: root).flatMap { namespace in
+                FileBytes.names(in: "\(root)/\(namespace)").flatMap { name in
+                    FileBytes.names(in: "\(root)/\(namespace)/\(name)").map { number in
                         OutputDirectory(
                             path: "\(root)/\(namespace)/\(name)/\(number)", workload: "\(namespace)/\(name)")
                     }

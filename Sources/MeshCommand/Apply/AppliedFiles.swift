@@ -66,7 +66,7 @@ struct AppliedFiles {
             // A Procfile is for hosts without containers, and says the same.
             let project = FileStatus(real + "/Procfile") == nil ? ComposeDirectory.project(in: real) : nil
             if let project { composed.append(project) }
-            for name in entries(of: real) where AppliedFiles.isPromising(name) {
+            for name in FileBytes.names(in: real) where AppliedFiles.isPromising(name) {
                 if project != nil, ComposeDirectory.isNamed(name) { continue }
                 let file = "\(real)/\(name)"
                 guard FileStatus(file)?.isDirectory == false else { continue }

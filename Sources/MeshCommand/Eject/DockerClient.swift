@@ -3,6 +3,7 @@
 import Glibc
 import HostSupport
 import Images
+import SystemIO
 
 struct DockerClient {
     private let command: [String]
@@ -68,7 +69,7 @@ struct DockerClient {
         while true {
             let count = read(output, &buffer, buffer.count)
             if count < 0, errno == EINTR { continue }
-            guard count > 0, writeAll(input, Array(buffer[..<count])) else { return }
+            guard count > 0, FileBytes.write(Array(buffer[..<count]), to: input) else { return }
         }
     }
 }

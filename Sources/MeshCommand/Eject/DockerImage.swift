@@ -32,7 +32,7 @@ struct DockerImage {
         var layout = "\(paths.imageLayoutsDirectory)/\(image.hash)"
         let converted = "\(paths.comingImagesDirectory)/\(getpid()).gzip"
         defer {
-            for path in [converted] + entries(of: scratch).map({ "\(scratch)/\($0)" }) {
+            for path in [converted] + FileBytes.names(in: scratch).map({ "\(scratch)/\($0)" }) {
                 _ = try? removeTree(path)
             }
         }

@@ -9,6 +9,7 @@ import Identity
 import Images
 import Placement
 import Primitives
+import SystemIO
 import Volumes
 import Workloads
 
@@ -149,7 +150,7 @@ struct EjectedProject {
             // Each instance has its own, among the changes to its image.
             let changes = paths.managedChangesDirectory(workload.configuration.workload)
             let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
-            let directories = entries(of: changes).compactMap { Int($0) }.sorted()
+            let directories = FileBytes.names(in: changes).compactMap { Int($0) }.sorted()
                 .map { MeshPaths.imageVolume(at: target, in: "\(changes)/\($0)\(program)") }
                 .filter { FileStatus($0) != nil }
             for (instance, directory) in zip(1..., directories) {

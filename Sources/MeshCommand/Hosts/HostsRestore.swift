@@ -95,7 +95,7 @@ struct HostsRestore: Command {
         let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
             while let piece = sealed.next() {
                 // Where tar has ended, it says why.
-                guard !piece.isEmpty, writeAll(pipe, piece) else { return }
+                guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
             }
             throw CommandError(
                 "\(file) is damaged, or cut short; nothing has changed", fix: "use another copy of it")
@@ -116,7 +116,7 @@ struct HostsRestore: Command {
         }
         DomainChange.endNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"
-        let names = entries(of: draft)
+        let names = FileBytes.names(in: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
         where FileStatus("\(paths.state)/\(name)") != nil {
             try KeyFiles.makeDirectory(aside)

@@ -89,7 +89,8 @@ final class SealedFile {
 
     /// An empty piece is the last one, and waits until all is on the disk.
     func write(_ piece: [UInt8]) throws(CommandError) {
-        guard writeAll(descriptor, seal.seal(piece)), !piece.isEmpty || fsync(descriptor) == 0 else {
+        guard FileBytes.write(seal.seal(piece), to: descriptor), !piece.isEmpty || fsync(descriptor) == 0
+        else {
             throw CommandError("\(path) can't be written: \(errorText(errno))", fix: "make room on that disk")
         }
     }

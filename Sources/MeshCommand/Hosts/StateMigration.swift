@@ -7,6 +7,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 struct StateMigration {
@@ -29,10 +30,12 @@ struct StateMigration {
     /// Writes each state into a file, under its old domain still. A state that can't be read is reported, and stays.
     mutating func export() throws(CommandError) {
         let data = paths.state + "/data"
-        for namespace in entries(of: data) {
-            for name in entries(of: "\(data)/\(namespace)") {
+        for namespace in FileBytes.names(in: data) {
+            for name in FileBytes.names(in: "\(data)/\(namespace)") {
                 guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
-                let slots = entries(of: paths.stateDataDirectory(workload)).filter { $0.hasPrefix("slot-") }
+                let slots = FileBytes.names(in: paths.stateDataDirectory(workload)).filter {
+                    $0.hasPrefix("slot-")
+                }
                 guard !slots.isEmpty else { continue }
                 guard slots.count == 1 else {
                     tell(workload, "has \(slots.count) replicas here")

@@ -4,6 +4,7 @@ import HostSupport
 import Identity
 import Inspection
 import Primitives
+import SystemIO
 import Workloads
 
 struct RecordsVerify: Command {
@@ -95,7 +96,7 @@ struct LinesWritten {
     private var running: Set<String> = []
 
     init(in paths: MeshPaths) {
-        let directories = entries(of: paths.instancesDirectory)
+        let directories = FileBytes.names(in: paths.instancesDirectory)
         let answers = AdminClient.ask(
             directories.map {
                 ("\(paths.instancesDirectory)/\($0)/\(MeshPaths.adminSocketName)", .get("/metrics"))

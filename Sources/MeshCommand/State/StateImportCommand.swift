@@ -60,7 +60,7 @@ struct StateImportCommand: Command {
                 fix: "name its workload, or add --adopt")
         }
         let directory = paths.stateDataDirectory(workload)
-        guard entries(of: directory).isEmpty else {
+        guard FileBytes.names(in: directory).isEmpty else {
             throw CommandError(
                 "\(directory) holds a state already, or what an import left that failed",
                 fix: "move it away, or start the workload, which has it", exitCode: 2)

@@ -1,5 +1,6 @@
 import HostSupport
 import Identity
+import SystemIO
 import Workloads
 
 /// Whose state a command is about: a workload of this host, or a replica's directory.
@@ -21,7 +22,7 @@ struct StateSubject {
                 exitCode: 2)
         }
         let directory = paths.stateDataDirectory(try workload())
-        let slots = entries(of: directory).filter { $0.hasPrefix("slot-") }.sorted()
+        let slots = FileBytes.names(in: directory).filter { $0.hasPrefix("slot-") }.sorted()
         guard !slots.isEmpty else {
             throw CommandError(
                 "\"\(text)\" has no state in \(directory)",
@@ -34,7 +35,9 @@ struct StateSubject {
     /// The state's only replica directory. A launch that was refused leaves a directory with nothing but a name.
     func slot() throws(CommandError) -> String {
         var slots = try slots()
-        let written = slots.filter { slot in entries(of: slot).contains { $0 != "lock" && $0 != "replica" } }
+        let written = slots.filter { slot in
+            FileBytes.names(in: slot).contains { $0 != "lock" && $0 != "replica" }
+        }
         if !written.isEmpty { slots = written }
         guard slots.count == 1 else {
             throw CommandError(

@@ -12,7 +12,7 @@ import Workloads
 enum DomainChange {
     /// Workloads must have ended: their identities are the old domain's.
     static func refuseWhileWorkloadsRun(_ paths: MeshPaths) throws(CommandError) {
-        guard !entries(of: paths.instancesDirectory).isEmpty else { return }
+        guard !FileBytes.names(in: paths.instancesDirectory).isEmpty else { return }
         throw CommandError("workloads of another domain run here", fix: "end them first: mesh status")
     }
 

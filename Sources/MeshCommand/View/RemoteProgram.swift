@@ -72,7 +72,7 @@ struct RemoteProgram {
     private mutating func take(_ frame: [UInt8]) throws(CommandError) -> Int32? {
         switch frame.first.flatMap(ProgramFrame.init) {
         case .output?: try StandardOutput.write(Array(frame.dropFirst()))
-        case .error?: _ = writeAll(STDERR_FILENO, Array(frame.dropFirst()))
+        case .error?: _ = FileBytes.write(Array(frame.dropFirst()), to: STDERR_FILENO)
         case .taken?: credit += 1
         case .end?: return Int32(ProgramFrame.number(0, in: frame))
         default: break

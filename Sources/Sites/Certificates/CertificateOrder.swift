@@ -8,6 +8,7 @@ import Glibc
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 package struct CertificateOrder {
@@ -93,7 +94,7 @@ package struct CertificateOrder {
             throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }
         var record = SiteRecord(.certificate, name)
-        let files = entries(of: scratch.path + "/certificates")
+        let files = FileBytes.names(in: scratch.path + "/certificates")
         let stem = "certificates/" + (files.first { $0.hasSuffix(".key") }?.dropLast(4) ?? "")
         (record.certificate, record.key) = (try scratch.read(stem + ".crt"), try scratch.read(stem + ".key"))
         record.source = directory

@@ -57,7 +57,9 @@ package enum OwnAuthority {
             found.append(try certificate(for: part, by: root, paths))
             try KeyFiles.replace("\(directory)/\(file)", found[found.count - 1].item.encoded())
         }
-        for file in entries(of: directory) where !files.contains(file) { unlink("\(directory)/\(file)") }
+        for file in FileBytes.names(in: directory) where !files.contains(file) {
+            unlink("\(directory)/\(file)")
+        }
         return found
     }
 

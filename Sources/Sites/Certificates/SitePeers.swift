@@ -22,9 +22,9 @@ final class SiteJob {
         process = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             let result = Result { try body() }.mapError { CommandError($0) }
             switch result {
-            case .success(let text): _ = writeAll(pipe[1], Array("+\(text)".utf8.prefix(2_000)))
+            case .success(let text): _ = FileBytes.write(Array("+\(text)".utf8.prefix(2_000)), to: pipe[1])
             case .failure(let error):
-                _ = writeAll(pipe[1], Array("-\(error.what)\n\(error.fix)".utf8.prefix(2_000)))
+                _ = FileBytes.write(Array("-\(error.what)\n\(error.fix)".utf8.prefix(2_000)), to: pipe[1])
             }
             return 0
         }

@@ -53,7 +53,7 @@ package final class ScratchDirectory {
 
     /// Removes the scratch directories of processes that were killed.
     static func sweep(_ paths: MeshPaths) {
-        for name in entries(of: parent(paths)) {
+        for name in FileBytes.names(in: parent(paths)) {
             let path = "\(parent(paths))/\(name)"
             if FileStatus(path)?.modified ?? 0 < WallClock.now() - 3_600 {
                 _ = try? removeTree(path)

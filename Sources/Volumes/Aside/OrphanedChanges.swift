@@ -9,6 +9,7 @@ import HostSupport
 import Identity
 import Images
 import Primitives
+import SystemIO
 import Workloads
 
 package enum OrphanedChanges {
@@ -22,7 +23,9 @@ package enum OrphanedChanges {
     /// - Returns: an error for each directory that stays.
     package static func sweep(_ paths: MeshPaths) -> [CommandError] {
         func left() -> [String] {
-            entries(of: paths.imageChangesDirectory).filter { $0.hasPrefix(MeshPaths.leftChangesPrefix) }
+            FileBytes.names(in: paths.imageChangesDirectory).filter {
+                $0.hasPrefix(MeshPaths.leftChangesPrefix)
+            }
         }
         guard !left().isEmpty, let lock = try? CopiedFile(paths.imageChangesDirectory, O_RDONLY) else {
             return []
@@ -36,7 +39,7 @@ package enum OrphanedChanges {
                 let workload = try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
             else { return nil }
             do {
-                for program in [""] + entries(of: directory + "/programs") {
+                for program in [""] + FileBytes.names(in: directory + "/programs") {
                     try setVolumesAside(
                         in: program.isEmpty ? directory : "\(directory)/programs/\(program)",
                         of: (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload,
@@ -54,7 +57,7 @@ package enum OrphanedChanges {
 
     private static func setVolumesAside(in changes: String, of owner: WorkloadName, _ paths: MeshPaths) throws
     {
-        let directories = entries(of: changes + "/volumes").map { "\(changes)/volumes/\($0)" }
+        let directories = FileBytes.names(in: changes + "/volumes").map { "\(changes)/volumes/\($0)" }
         // A link leads to a volume that has a name by now (`SharedVolumes`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredTargets.first {

@@ -7,6 +7,7 @@ import Glibc
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 
 struct ForeignFiles {
     private static let fileBytesMaximum = 64 << 20
@@ -28,7 +29,9 @@ struct ForeignFiles {
     private func backupFiles() throws -> [String] {
         guard try !command.attempt(["check", "--no-lock"]).hasSucceeded else { return [] }
         // No backup begins beside a foreign index, so packs that are listed before one is found belong to no running backup.
-        let packs = entries(of: directory.path + "/data").flatMap { directory.names(in: "data/" + $0) }
+        let packs = FileBytes.names(in: directory.path + "/data").flatMap {
+            directory.names(in: "data/" + $0)
+        }
         var (indexes, indexed): ([String], Set<String>) = ([], [])
         for id in directory.names(in: "index") {
             guard let index = try decrypted("index", id, in: "index") else {

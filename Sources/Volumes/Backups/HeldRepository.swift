@@ -78,8 +78,8 @@ package struct HeldRepository {
     private func list(_ kind: String) -> JSON {
         let top = "\(directory)/\(kind)"
         return .list(
-            (kind == "data" ? entries(of: top).map { "\(top)/\($0)" } : [top]).flatMap { directory in
-                entries(of: directory).map { name -> JSON in
+            (kind == "data" ? FileBytes.names(in: top).map { "\(top)/\($0)" } : [top]).flatMap { directory in
+                FileBytes.names(in: directory).map { name -> JSON in
                     .object([
                         "name": .text(name), "size": .number(FileStatus("\(directory)/\(name)")?.size ?? 0),
                     ])

@@ -29,7 +29,7 @@ struct RepositoryDirectory: RepositoryFiles {
 
     /// restic names its finished files by their hashes.
     func names(in subdirectory: String) -> [String] {
-        entries(of: "\(path)/\(subdirectory)").filter { ImageName.isDigest("sha256:" + $0) }
+        FileBytes.names(in: "\(path)/\(subdirectory)").filter { ImageName.isDigest("sha256:" + $0) }
     }
 
     func setAside(key name: String) throws { try setAside("keys/" + name) }

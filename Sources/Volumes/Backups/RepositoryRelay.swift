@@ -106,7 +106,7 @@ final class RepositoryRelay {
         // restic may send its next request before it has read this answer.
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             client.setTimeout(seconds: HostLink.workSeconds)
-            return writeAll(client.descriptor, response) ? 0 : 1
+            return FileBytes.write(response, to: client.descriptor) ? 0 : 1
         }
     }
 }

@@ -215,7 +215,7 @@ package struct HeldCopy {
         -> [String]
     {
         let known = copies.map { SnapshotStore.directory(.copy, of: $0.volumes, in: paths) }
-        return entries(of: paths.snapshotsDirectory).filter {
+        return FileBytes.names(in: paths.snapshotsDirectory).filter {
             $0.hasPrefix("copy-") && !$0.hasSuffix(".lock")
         }
         .map { "\(paths.snapshotsDirectory)/\($0)" }

@@ -56,7 +56,7 @@ package final class SnapshotStore {
 
     /// Removes the content that an index doesn't name.
     static func sweep(_ directory: String, keeping isKept: (UInt64) -> Bool) {
-        for name in entries(of: directory + "/files") where UInt64(name).map(isKept) != true {
+        for name in FileBytes.names(in: directory + "/files") where UInt64(name).map(isKept) != true {
             unlink("\(directory)/files/\(name)")
         }
     }

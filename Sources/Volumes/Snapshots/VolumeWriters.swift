@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Primitives
+import SystemIO
 import Workloads
 
 package struct VolumeWriters: Equatable {
@@ -14,7 +15,7 @@ package struct VolumeWriters: Equatable {
     ///   - volumes: as `NAMESPACE/NAME`.
     ///   - withReaders: whether launches count that mount them read-only.
     package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
-        for name in entries(of: paths.instancesDirectory) {
+        for name in FileBytes.names(in: paths.instancesDirectory) {
             let directory = "\(paths.instancesDirectory)/\(name)"
             guard let record = try? FileContent.read(directory + "/launch", atMost: 4_096),
                 let process = try? CBORFields(array: CBOR(canonical: record)).unsigned(0),
@@ -84,7 +85,7 @@ package struct VolumeWriters: Equatable {
     }
 
     static func threads(of process: pid_t) -> [pid_t] {
-        entries(of: "/proc/\(process)/task").compactMap { pid_t($0) }
+        FileBytes.names(in: "/proc/\(process)/task").compactMap { pid_t($0) }
     }
 
     /// The letter that `ps` shows; nil where the thread is gone.

@@ -4,6 +4,7 @@ import ArgumentParser
 import Foundation
 import Glibc
 import Synchronization
+import SystemIO
 import Workloads
 
 @testable import HostClient
@@ -160,16 +161,17 @@ final class FakeSidecar: Sendable {
         let body = Array(reply.body.utf8)
         guard let size = reply.chunk else {
             let head = "HTTP/1.1 \(reply.status) X\r\ncontent-length: \(body.count)\r\n\r\n"
-            _ = writeAll(connection, Array(head.utf8) + body)
+            _ = FileBytes.write(Array(head.utf8) + body, to: connection)
             return
         }
-        _ = writeAll(
-            connection, Array("HTTP/1.1 \(reply.status) X\r\ntransfer-encoding: chunked\r\n\r\n".utf8))
+        _ = FileBytes.write(
+            Array("HTTP/1.1 \(reply.status) X\r\ntransfer-encoding: chunked\r\n\r\n".utf8), to: connection)
         for start in stride(from: 0, to: body.count, by: size) {
             let part = body[start..<min(body.count, start + size)]
-            _ = writeAll(
-                connection, Array("\(String(part.count, radix: 16))\r\n".utf8) + part + Array("\r\n".utf8))
+            _ = FileBytes.write(
+                Array("\(String(part.count, radix: 16))\r\n".utf8) + part + Array("\r\n".utf8), to: connection
+            )
         }
-        _ = writeAll(connection, Array("0\r\n\r\n".utf8))
+        _ = FileBytes.write(Array("0\r\n\r\n".utf8), to: connection)
     }
 }

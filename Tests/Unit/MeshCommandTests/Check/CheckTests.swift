@@ -1,4 +1,5 @@
 import Glibc
+import SystemIO
 import Testing
 
 @testable import HostSupport
@@ -45,9 +46,9 @@ import Testing
 
     @Test("the probe leaves nothing behind, and tells the same twice")
     func probes() {
-        let before = entries(of: "/sys/class/net")
+        let before = FileBytes.names(in: "/sys/class/net")
         #expect(NamespaceProbe.run() == NamespaceProbe.run())
-        #expect(entries(of: "/sys/class/net") == before)
+        #expect(FileBytes.names(in: "/sys/class/net") == before)
     }
 
     @Test("a clock that can't be right is bad")

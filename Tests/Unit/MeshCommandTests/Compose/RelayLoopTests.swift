@@ -3,6 +3,7 @@
 import CLinuxShims
 import Foundation
 import Glibc
+import SystemIO
 import Testing
 
 @testable import Agent
@@ -91,13 +92,13 @@ struct RelayLoopTests {
     @Test("bulk data and half-closed connections pass whole, both ways")
     func bulk() throws {
         // Reads to the end, and only then sends it all back.
-        let server = try Self.serve { client in _ = writeAll(client, Self.readAll(client)) }
+        let server = try Self.serve { client in _ = FileBytes.write(Self.readAll(client), to: client) }
         defer { shutdown(server.socket, Int32(SHUT_RDWR)) }
         let relay = try Relay(to: server.port)
         let client = try dial(relay.port)
         defer { close(client) }
         let bytes = (0..<20_000_000).map { UInt8(truncatingIfNeeded: $0 &* 31 >> 7) }
-        #expect(writeAll(client, bytes))
+        #expect(FileBytes.write(bytes, to: client))
         shutdown(client, Int32(SHUT_WR))
         #expect(Self.readAll(client) == bytes)
     }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import Glibc
 import Primitives
+import SystemIO
 import Testing
 import Workloads
 
@@ -81,13 +82,13 @@ import Workloads
         }
         #expect(texts() == ["one"])
         let file = open(directory + "/output.log", O_WRONLY | O_APPEND)
-        #expect(writeAll(file, Array(entry(2, "two").utf8)))
+        #expect(FileBytes.write(Array(entry(2, "two").utf8), to: file))
         close(file)
         rename(directory + "/output.log", directory + "/output.log.2")
         try write([entry(3, "three")], to: "0/output.log.1")
         try write([entry(4, "four")])
         #expect(texts() == ["two", "three", "four"] && !reader.hasMissed)
-        for name in entries(of: directory) { unlink("\(directory)/\(name)") }
+        for name in FileBytes.names(in: directory) { unlink("\(directory)/\(name)") }
         try write([entry(9, "nine")])
         #expect(texts() == ["nine"] && reader.hasMissed)
     }

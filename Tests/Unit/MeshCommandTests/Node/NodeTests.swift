@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import SidecarProtocol
+import SystemIO
 import Testing
 import Workloads
 
@@ -25,7 +26,7 @@ private func startNode(_ mesh: FakeMesh, _ answer: @escaping @Sendable (ClientMe
                 let message = try? ClientMessage(canonical: Array(bytes[4..<4 + Int(bytes[3])]))
                 bytes.removeFirst(4 + Int(bytes[3]))
                 guard let message, let answer = answer(message) else { return }
-                _ = writeAll(connection, answer)
+                _ = FileBytes.write(answer, to: connection)
             }
         }
     }
