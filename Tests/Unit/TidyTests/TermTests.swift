@@ -130,6 +130,21 @@ struct TermTests {
         }
     }
 
+    @Test("a comment begins with its subject, not with a pronoun")
+    func subjects() {
+        let pronouns: Set<Substring> = ["It", "Its", "One", "What", "Who", "Whoever"]
+        for file in SourceTree.swift {
+            var isInComment = false
+            for (index, line) in file.lines.enumerated() {
+                let text = line.drop { $0 == " " }
+                defer { isInComment = text.hasPrefix("//") }
+                guard text.hasPrefix("//"), !isInComment else { continue }
+                let word = text.drop { $0 == "/" || $0 == " " }.prefix(while: \.isLetter)
+                if pronouns.contains(word) { Issue.record("\(file.path):\(index + 1): name the subject") }
+            }
+        }
+    }
+
     @Test("help and messages use no retired term")
     func messages() {
         // `mesh check --json` has released these as names of checks.
