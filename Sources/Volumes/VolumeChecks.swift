@@ -66,8 +66,7 @@ package enum VolumeChecks {
             "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
             + (RestoreCheck.all(of: group, paths).isEmpty
                 ? ", without a start" : ", started from it \(ago(state.startTime))")
-        if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
-        // The next backup would find it, which may be a day later.
+        // The next backup would find it, which may be a day later. A backup that lost its disk midway has noted another cause.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageHost.ownName(paths),
             FileStatus(settings.repository + "/config") == nil,
@@ -75,6 +74,7 @@ package enum VolumeChecks {
         {
             return .bad("backups", text, fix: loss.description)
         }
+        if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
         if settings.host == group.home {
             return .note("backups", text, fix: "they are on its own home, \(group.home): name another place")
         }

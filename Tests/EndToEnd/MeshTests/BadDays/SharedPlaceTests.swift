@@ -112,6 +112,8 @@ struct SharedPlaceTests {
             try await importImage(on: a)
             try await apply(["one": "backup: {to: \(place), password: pw}"], on: a)
             try await awaitStates(["ok"], on: a)
+            // The first backup is ok before its trial has ended. A second one waits for that.
+            #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
             try await a.succeed(["mv", a.outside("/mnt/disk"), a.outside("/mnt/away")])
             #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is gone") == true)
             let gone = try await type(a, "volume", "backup", "p/one")
@@ -120,7 +122,9 @@ struct SharedPlaceTests {
 
             #expect(try await restic("$R init", at: a.outside(place), key: "pw", a).isSuccess)
             #expect(try await type(a, "volume", "backup", "p/one").error.contains("has another repository"))
-            try await a.succeed(["sh", "-c", "rm -r $0/disk && mv $0/away $0/disk", a.outside("/mnt")])
+            try await a.succeed(["rm", "-r", a.outside("/mnt/disk")])
+            #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is gone") == true)
+            try await a.succeed(["mv", a.outside("/mnt/away"), a.outside("/mnt/disk")])
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
 
             try await DataTests().join([b], to: a)
