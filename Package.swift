@@ -64,7 +64,7 @@ func command(_ name: String, _ imports: [Target.Dependency]) -> Target {
     .target(name: name, dependencies: imports, swiftSettings: common + small)
 }
 
-/// One of the five executables: a main of a few lines.
+/// An executable of the product: a main of a few lines.
 func executable(_ name: String, _ module: Target.Dependency) -> Target {
     .executableTarget(
         name: name, dependencies: [module], swiftSettings: common, linkerSettings: systemLibraries)
