@@ -152,7 +152,9 @@ struct BadInputTests {
         }
     }
 
-    @Test("a disk that is full is an error, and no half domain stays", .enabled(if: geteuid() == 0))
+    @Test(
+        "a disk that is full is an error, and no half domain stays",
+        .enabled(if: geteuid() == 0, "needs root"))
     func fullDisk() throws {
         let node = try NodeProcess()
         try FileManager.default.createDirectory(

@@ -127,7 +127,7 @@ struct NodeLifeTests {
 
     @Test(
         "root's issuer gives another user the names that were granted, after its own death too",
-        .enabled(if: canBeAnother, "needs root, and a build folder that others may enter"))
+        .enabled(if: canBeAnother, "needs root, and a build directory that others may enter"))
     func grants() throws {
         let node = try NodeProcess()
         chmod(node.root, 0o755)
