@@ -57,7 +57,10 @@ struct InternetSearchTests {
             for host in hosts.dropFirst() { _ = try host.launch("idle", [], ["sleep", "600"]) }
             for host in hosts {
                 try await eventually("\(host.name) to meet both: \(host.nodeLog)", within: .seconds(60)) {
-                    let known = try JSON(parsing: await host.mesh("hosts", "--json").output).list
+                    // The host's launch may not have started the node yet.
+                    let listed = try await host.mesh("hosts", "--json")
+                    guard listed.isSuccess else { return false }
+                    let known = try JSON(parsing: listed.output).list
                     let places = known.flatMap { $0["addresses"].strings }
                     return (50..<53).allSatisfy { number in places.contains("203.0.113.\(number):7400") }
                 }
