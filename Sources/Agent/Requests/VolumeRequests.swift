@@ -85,15 +85,7 @@ final class VolumeRequests {
         }
         do {
             let copy = try HeldCopy(of: record.volumes, paths)
-            if try !copy.has(digest) {
-                try link.send(.more)
-                link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
-                try copy.update(to: try link.receive(atMost: HostMessage.bytesMaximum)) {
-                    try link.send(.blocks($0))
-                } next: {
-                    try link.receive(atMost: SnapshotIndex.blockBytes)
-                }
-            }
+            try copy.receive(digest, over: link)
             try copy.publish(record)
         }
         // Copies from the time when the service had other volumes.

@@ -3,7 +3,6 @@
 import Glibc
 import HostClient
 import HostSupport
-import Identity
 import Placement
 import Primitives
 import Workloads
@@ -12,8 +11,7 @@ package struct CopySender {
     private let group: VolumeGroup
     private let paths: MeshPaths
     private let snapshot: Snapshot
-    private let encoded: [UInt8]
-    private let index: SnapshotIndex
+    private let content: SnapshotSender
     private var record: VolumeRecord
 
     /// Databases don't read the files of another kind of processor.
@@ -36,15 +34,14 @@ package struct CopySender {
         self.group = group
         self.paths = paths
         self.snapshot = snapshot
-        encoded = try FileContent.read(store.directory + "/index", atMost: HostMessage.bytesMaximum)
-        index = try SnapshotIndex(canonical: encoded)
+        content = try SnapshotSender(snapshot)
         let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
         record.source = group.home
         record.workloads = group.workloads
         record.backups = VolumeRecords(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
         record.time = UInt64(clamping: snapshot.time.milliseconds)
-        record.bytes = UInt64(index.bytes)
+        record.bytes = UInt64(content.bytes)
     }
 
     package func answer(_ hosts: [String]) -> HostMessage {
@@ -57,21 +54,8 @@ package struct CopySender {
         }
         var record = record
         record.sourceClock = VolumeRecords.clock
-        let offer = HostMessage.offer(
-            record, digest: BLAKE2b.hash(encoded), processor: CopySender.processor)
-        guard try link.ask(offer) == .more else { return }
-        try link.send(encoded)
-        guard case .blocks(let files) = try link.answer() else { throw HostMessage.unexpected }
-        for numbers in files {
-            guard let node = index.nodes[numbers[0]], node.isFile,
-                numbers.dropFirst().allSatisfy({ $0 < node.blocks })
-            else { throw HostMessage.unexpected }
-            let file = try CopiedFile(SnapshotStore.file(numbers[0], in: snapshot.store.directory), O_RDONLY)
-            for block in numbers.dropFirst().map({ Int($0) }) {
-                try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
-            }
-        }
-        guard try link.answer() == .done else { throw HostMessage.unexpected }
+        let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.processor)
+        try content.send(offer, over: link)
     }
 
     // MARK: Copies
@@ -152,5 +136,5 @@ package struct CopySender {
         SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/moved"
     }
 
-    package func receipt(from host: String) -> [UInt8] { BLAKE2b.hash(encoded) + Array(host.utf8) }
+    package func receipt(from host: String) -> [UInt8] { content.digest + Array(host.utf8) }
 }

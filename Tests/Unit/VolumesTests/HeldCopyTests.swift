@@ -34,6 +34,10 @@ final class CopyScene {
         try (data + Data(repeating: 7, count: more)).write(to: URL(filePath: "\(volume)/\(name)"))
     }
 
+    func receiver() throws -> CopyReceiver {
+        CopyReceiver(of: ["shop/data"], in: try SnapshotStore(.copy, of: ["shop/data"], in: paths))
+    }
+
     /// - Returns: how many blocks were sent.
     @discardableResult
     func send(cutAfter limit: Int = .max, isDamaged: Bool = false) throws -> Int {
@@ -43,7 +47,7 @@ final class CopyScene {
         let index = try SnapshotStore.index(snapshot + "/index")
         var queue = [(UInt64, Int)]()
         var count = 0
-        try HeldCopy(of: ["shop/data"], paths).update(to: index.encoded()) { files in
+        try receiver().update(to: index.encoded()) { files in
             queue = files.flatMap { file in file.dropFirst().map { (file[0], Int($0)) } }
         } next: {
             guard count < limit else { throw Cut() }
@@ -148,7 +152,7 @@ struct HeldCopyTests {
         #expect(throws: CommandError.self) { try scene.send() }
         #expect(rename(scene.top + "/away", file) == 0)
         let digest = BLAKE2b.hash(try SnapshotStore.index(scene.snapshot + "/index").encoded())
-        #expect(try HeldCopy(of: ["shop/data"], scene.paths).has(digest))
+        #expect(try scene.receiver().has(digest))
         #expect(try scene.copied() == scene.original())
     }
 }
