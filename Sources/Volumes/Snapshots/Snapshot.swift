@@ -30,8 +30,12 @@ struct Snapshot {
         self.store = store
         do {
             try store.make()
-            let worker = try SnapshotWorker(
-                into: store, of: volumes.map { "\(paths.volumesDirectory)/\($0)" })
+            let roots = volumes.map { volume in
+                SnapshotRoot(
+                    name: String(volume.split(separator: "/").last ?? ""),
+                    path: "\(paths.volumesDirectory)/\(volume)")
+            }
+            let worker = try SnapshotWorker(into: store, of: roots)
             var isWhole = false
             for number in 0..<tries where !isWhole {
                 if number > 0 { sleep(2) }

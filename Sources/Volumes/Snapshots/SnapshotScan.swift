@@ -23,7 +23,7 @@ final class SnapshotScan {
     private static let pathBytesMaximum = 3_500
 
     private let directory: String
-    private let volumes: [String]
+    private let roots: [SnapshotRoot]
     private var index = SnapshotIndex()
     /// The change time of each node that is known to be up to date, in nanoseconds.
     private var stamps: [UInt64: UInt64] = [:]
@@ -41,10 +41,9 @@ final class SnapshotScan {
     private var deadline = Int.max
     private var hasChanged = false
 
-    /// - Parameter volumes: their directories.
-    init(into directory: String, of volumes: [String]) {
+    init(into directory: String, of roots: [SnapshotRoot]) {
         self.directory = directory
-        self.volumes = volumes
+        self.roots = roots
         let saved = try? FileContent.read(directory + "/stamps", atMost: HostMessage.bytesMaximum)
         unlink(directory + "/stamps")
         guard let saved, let parts = try? CBOR(canonical: saved).asArray,
@@ -77,15 +76,23 @@ final class SnapshotScan {
         found = []
         hasChanged = false
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
-        for volume in volumes {
+        for root in roots {
             // The volume itself may be a link, which its owner has made.
-            guard let real = realpath(volume, nil) else { continue }
+            guard let real = realpath(root.path, nil) else { throw SnapshotScan.vanished(root) }
             defer { free(real) }
-            let name = Array((volume.split(separator: "/").last ?? "").utf8)
-            try visit(Array(String(cString: real).utf8), as: name, in: AT_FDCWD, parent: nil, pathBytes: 0)
+            let count = found.count
+            let path = Array(String(cString: real).utf8)
+            try visit(path, as: Array(root.name.utf8), in: AT_FDCWD, parent: nil, pathBytes: 0)
+            guard found.count > count else { throw SnapshotScan.vanished(root) }
         }
         defer { index.entries = found }
         return hasChanged || found != index.entries
+    }
+
+    private static func vanished(_ root: SnapshotRoot) -> CommandError {
+        CommandError(
+            "the volume \(root.name) has no directory or file at \(root.path)",
+            fix: "check that its disk is mounted")
     }
 
     private func visit(_ path: [UInt8], as name: [UInt8], in above: Int32, parent: Int?, pathBytes: Int)
@@ -114,7 +121,9 @@ final class SnapshotScan {
                 return
             }
         }
-        if !isKnown {
+        if parent == nil, type == S_IFDIR {
+            updateRoot(id, status, file)
+        } else if !isKnown {
             var target = [UInt8](repeating: 0, count: type == S_IFLNK ? Int(PATH_MAX) : 0)
             if type == S_IFLNK {
                 let count = readlinkat(above, text, &target, target.count)
@@ -145,6 +154,19 @@ final class SnapshotScan {
     private func identity(_ status: stat) -> UInt64 {
         if !devices.contains(status.st_dev) { devices.append(status.st_dev) }
         return UInt64(status.st_ino) ^ UInt64(devices.firstIndex(of: status.st_dev) ?? 0) << 56
+    }
+
+    /// Each new marker changes a root's change time, so a root is judged by its other properties.
+    private func updateRoot(_ id: UInt64, _ status: stat, _ file: Int32) {
+        let node = SnapshotIndex.Node(
+            mode: status.st_mode, user: status.st_uid, group: status.st_gid,
+            modified: SnapshotScan.nanoseconds(status.st_mtim),
+            attributes: SnapshotScan.attributes(of: file).filter {
+                !$0.name.elementsEqual(SnapshotRoot.marker.utf8)
+            })
+        if index.nodes[id] != node || stamps[id] != node.modified { hasChanged = true }
+        index.nodes[id] = node
+        stamps[id] = node.modified + 3_000_000_000 < begun ? node.modified : nil
     }
 
     private func update(_ id: UInt64, _ status: stat, _ file: Int32, target: [UInt8]) throws {

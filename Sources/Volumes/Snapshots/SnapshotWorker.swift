@@ -16,9 +16,8 @@ package final class SnapshotWorker {
     let stream: FramedStream
     private var process: pid_t = 0
 
-    /// - Parameter volumes: their directories.
-    convenience init(into store: SnapshotStore, of volumes: [String]) throws {
-        try self.init(["scan", store.directory] + volumes, holding: store.lock)
+    convenience init(into store: SnapshotStore, of roots: [SnapshotRoot]) throws {
+        try self.init(["scan", store.directory] + roots.flatMap { [$0.name, $0.path] }, holding: store.lock)
     }
 
     /// - Parameter lock: stays locked while the worker lives, even if this process is killed.
@@ -73,7 +72,10 @@ package final class SnapshotWorker {
         do {
             if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
             if words.count > 2, words[0] == "scan" {
-                serve(SnapshotScan(into: words[1], of: Array(words[2...])))
+                let roots = stride(from: 3, to: words.count, by: 2).map {
+                    SnapshotRoot(name: words[$0 - 1], path: words[$0])
+                }
+                serve(SnapshotScan(into: words[1], of: roots))
             }
             if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
             exit(0)

@@ -41,7 +41,7 @@ final class CopyScene {
     /// - Returns: how many blocks were sent.
     @discardableResult
     func send(cutAfter limit: Int = .max, isDamaged: Bool = false) throws -> Int {
-        let scan = SnapshotScan(into: snapshot, of: [volume])
+        let scan = SnapshotScan(into: snapshot, of: [SnapshotRoot(name: "data", path: volume)])
         _ = try scan.pass(mapped: [], until: .max)
         try scan.save()
         let index = try SnapshotStore.index(snapshot + "/index")
