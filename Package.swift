@@ -115,6 +115,7 @@ let productTargets: [Target] = [
     pure("ReplicatedState", ["Primitives"]),
     pure("Rendezvous", ["Primitives"]),
     pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], simulated + small),
+    pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], simulated + small),
 
     shell("SystemIO", ["CLinuxShims", "Identity", "Primitives"]),
     shell(
@@ -151,49 +152,56 @@ let productTargets: [Target] = [
     command(
         "HostClient",
         [
-            "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Placement",
+            "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity",
+            "Placement",
             "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
         ]),
     command(
         "Images",
         [
-            "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives", "SystemIO",
+            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "SystemIO",
             "Workloads",
         ]),
     command(
         "Sites",
         [
-            "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "AgentLogic", "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement",
+            "Primitives",
             "SystemIO", "Workloads",
         ]),
     command(
         "Volumes",
         [
-            "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
+            "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
+            "Identity", "Images",
             "Placement", "Primitives", "SystemIO", "Workloads",
         ]),
     command(
         "Inspection",
         [
-            "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
             "SidecarProtocol", "SystemIO", "Workloads",
         ]),
     command(
         "Agent",
         [
-            "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
+            "AgentLogic", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
+            "Inspection",
             "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads",
         ]),
     command(
         "Deployments",
         [
-            "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
+            "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
+            "Identity", "Images",
             "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads", yams,
         ]),
     command(
         "MeshCommand",
         [
-            "Agent", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient", "HostSupport",
+            "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient",
+            "HostSupport",
             "Identity", "Images", "Inspection", "Placement", "Primitives", "ReplicatedState", "SidecarLogic",
             "SidecarProtocol", "Sites", "StateFiles", "SystemIO", "Volumes", "Workloads", argumentParser,
         ]),
@@ -213,14 +221,16 @@ let testTargets: [Target] = [
     tests(
         "Unit/VolumesTests",
         [
-            "ConfigFiles", "HostClient", "HostSupport", "Identity", "Placement", "Primitives", "SeededInput",
+            "AgentLogic", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "SeededInput",
             "SystemIO", "Volumes", "Workloads",
         ]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
     tests(
         "Unit/GoldenTests",
         [
-            "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Overlay", "Placement",
+            "AgentLogic", "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Overlay",
+            "Placement",
             "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "Volumes", "Workloads",
         ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
@@ -241,7 +251,8 @@ let testTargets: [Target] = [
     tests(
         "Unit/MeshCommandTests",
         [
-            "Agent", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient", "HostSupport",
+            "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient",
+            "HostSupport",
             "Identity", "Images", "Inspection", "MeshCommand", "Placement", "Primitives", "SeededInput",
             "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
@@ -249,7 +260,8 @@ let testTargets: [Target] = [
     support(
         "Simulation/Simulator",
         [
-            "Identity", "NodeLogic", "Overlay", "Placement", "Primitives", "ReplicatedState", "SidecarLogic",
+            "AgentLogic", "Identity", "NodeLogic", "Overlay", "Placement", "Primitives", "ReplicatedState",
+            "SidecarLogic",
             "SidecarProtocol", "Workloads",
         ]),
     tests(
@@ -260,7 +272,10 @@ let testTargets: [Target] = [
         ]),
     tests(
         "Simulation/PlacementTests",
-        ["Identity", "Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator", "Workloads"]),
+        [
+            "AgentLogic", "Identity", "Placement", "Primitives", "SeededInput", "SidecarProtocol",
+            "Simulator", "Workloads",
+        ]),
 
     tests(
         "Process/TransportTests",

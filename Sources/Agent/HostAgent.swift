@@ -6,6 +6,7 @@
 //   It listens as `mesh/agent-HOST`, and compares the orders with this host's volumes every two seconds. Each connection
 //   and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -20,17 +21,11 @@ final class HostAgent {
     /// A hidden subcommand.
     static let subcommand = "host-agent"
     private static let lookMilliseconds = 2_000
-    private static let renewalMilliseconds = 60_000
-    private static let retryMilliseconds = 15_000
-    private static let backupRetryMilliseconds = 600_000
     private static let connectionsMaximum = 32
 
-    private struct Job {
-        var process: pid_t?
-        /// By `monotonicMilliseconds`.
-        var due: Int
-        /// The wait after a failure.
-        let retry: Int
+    private enum JobKey: Hashable {
+        case volume(VolumeJob)
+        case other(String)
     }
 
     private let paths = MeshPaths.current()
@@ -38,12 +33,10 @@ final class HostAgent {
     /// Nil while this host is alone.
     private var socket: HostSocket?
     private let caller = SharedCaller(.current())
-    private var jobs: [String: Job] = [:]
+    private var schedule = JobSchedule<JobKey>()
+    private var jobs: [pid_t: JobKey] = [:]
     private var connections: Set<pid_t> = []
-    /// Since when each `HomeChange` has been due, by its title.
-    private var takeovers: [String: Int] = [:]
-    /// Whether a takeover may be near, which is worth more frequent checks.
-    private var isTakeoverPending = false
+    private var controller = VolumeController()
 
     static func run() -> Never {
         do { try HostAgent().serve() } catch { log("the agent has ended", error) }
@@ -75,7 +68,7 @@ final class HostAgent {
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try reconcile() } catch { HostAgent.log("volumes", error) }
-            if isTakeoverPending || socket == nil && !host.isEmpty {
+            if controller.isTakeoverPending || socket == nil && !host.isEmpty {
                 nextCheckAt -= HostAgent.lookMilliseconds * 3 / 4
             }
         }
@@ -105,48 +98,53 @@ final class HostAgent {
     }
 
     /// Runs a job unless it runs, or has run within the last minute.
-    private func start(_ name: String, retry: Int = retryMilliseconds, _ body: () throws -> Void) {
-        let now = monotonicMilliseconds()
-        if let job = jobs[name], job.process != nil || now < job.due { return }
-        jobs[name] = Job(
-            process: fork(name, body),
-            due: now + HostAgent.renewalMilliseconds - HostAgent.lookMilliseconds, retry: retry)
+    private func start(
+        _ subject: String, as key: JobKey? = nil, retry: MonotonicTime.Duration = .seconds(15),
+        _ body: () throws -> Void
+    ) {
+        let key: JobKey = key ?? .other(subject)
+        guard schedule.begin(key, retry: retry, at: .current()) else { return }
+        guard let process = fork(subject, body) else {
+            return schedule.end(key, hasSucceeded: false, at: .current())
+        }
+        jobs[process] = key
     }
 
     private func reap() {
         var status: Int32 = 0
         while case let child = waitpid(-1, &status, WNOHANG), child > 0 {
             connections.remove(child)
-            guard let (name, job) = jobs.first(where: { $0.value.process == child }) else { continue }
-            jobs[name] = Job(
-                process: nil, due: status == 0 ? job.due : monotonicMilliseconds() + job.retry,
-                retry: job.retry)
+            if let key = jobs.removeValue(forKey: child) {
+                schedule.end(key, hasSucceeded: status == 0, at: .current())
+            }
         }
-        jobs = jobs.filter { $0.value.process != nil || $0.value.due > monotonicMilliseconds() }
     }
 
-    // MARK: Decisions
+    // MARK: Jobs
 
     private func reconcile() throws {
         let known = try VolumeGroup.known(paths)
         let hasSites = SiteAgent.isNeeded(paths)
-        if hasSites { start("sites", retry: 0) { try SiteAgent(paths).run() } }
+        if hasSites { start("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
         // The agent's queries would keep an idle runner alive.
         if !hasSites, DomainHosts.running(paths) == nil, known.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
         let own = ImageHost.ownName(paths)
-        for group in known where group.home.isEmpty || group.home == own {
-            guard let backup = ScheduledBackup(group, paths), backup.isDue else { continue }
-            start(backup.name, retry: HostAgent.backupRetryMilliseconds) { try backup.run(isForced: false) }
+        let domain: DomainHosts? = own == nil ? nil : DomainHosts.ofVolumes(paths)
+        let view: VolumeView? = try domain?.volumeView()
+        let work = VolumeJobs(paths: paths)
+        for job in controller.decide(known, view, work.facts(of: known, domain), at: .current()) {
+            guard let group = known.first(where: job.isFor) else { continue }
+            start(work.subject(of: job, group), as: .volume(job), retry: job.retry) {
+                try work.carryOut(job, group, view)
+            }
         }
         for group in known where socket != nil && BackupKey.isMissing(for: group, paths) {
             start("the key of \(group.title)") { try BackupKey.needed(for: group, paths) }
         }
         host = own ?? ""
-        guard let domain = DomainHosts.ofVolumes(paths), let own else { return }
-        let hosts = try domain.all()
-        try takeOver(known.filter { !$0.home.isEmpty }, hosts, domain)
+        guard let domain, let own, let hosts = view?.hosts else { return }
         // Another name lets the job run at once, when an order has changed or an instance has moved.
         var hasher = Hasher()
         hasher.combine(try domain.placed().works.map(\.version))
@@ -156,37 +154,12 @@ final class HostAgent {
             try FrozenOrders.setDirectoriesAside(paths)
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
-        try reconcile(at: known.filter { !$0.home.isEmpty }, hosts)
+        tidy(besides: known.filter { !$0.home.isEmpty })
     }
 
-    private func takeOver(_ groups: [VolumeGroup], _ hosts: [DomainHosts.Host], _ domain: DomainHosts) throws
-    {
-        let now = monotonicMilliseconds()
-        let before = takeovers
-        takeovers = [:]
-        isTakeoverPending = groups.contains { group in
-            group.takesOver && hosts.contains { $0.hostStatus.host == group.home && !$0.isAlive }
-        }
-        for group in groups {
-            guard let takeover = try HomeChange(group, hosts, domain) else { continue }
-            let since = before[takeover.title] ?? now
-            takeovers[takeover.title] = since
-            guard now - since >= takeover.waitMilliseconds else { continue }
-            start(takeover.title, retry: HostAgent.lookMilliseconds) {
-                if let line = try takeover.carryOut(paths) { AgentLog.write(line) }
-            }
-        }
-    }
-
-    private func reconcile(at groups: [VolumeGroup], _ hosts: [DomainHosts.Host]) throws {
+    /// Fetches the images for this host's copies, and removes the snapshots that no group needs.
+    private func tidy(besides groups: [VolumeGroup]) {
         let records = VolumeRecords(paths: paths)
-        for group in groups {
-            if group.home == host {
-                try reconcileHomeVolumes(group, hosts, records)
-            } else if FormerHome.isSuperseded(group, hosts, paths) {
-                start("the former data of \(group.title)") { try FormerHome.retire(group, paths) }
-            }
-        }
         let namespaces = Set(
             records.all.filter(\.isCopy).flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
         if !namespaces.isEmpty {
@@ -204,41 +177,6 @@ final class HostAgent {
         if !unused.isEmpty { start("old snapshots") { for path in unused { _ = try? removeTree(path) } } }
     }
 
-    /// For a service whose home this host is.
-    private func reconcileHomeVolumes(
-        _ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ records: VolumeRecords
-    ) throws {
-        let here = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
-        for volume in here where records.record(of: volume).map({ $0.epoch < group.epoch }) ?? true {
-            try records.update(volume) { $0.epoch = group.epoch }
-        }
-        guard !here.isEmpty, let own = hosts.first(where: { $0.hostStatus.host == host })?.hostStatus else {
-            return
-        }
-        guard group.copies > 1 else { return tidy(group, hosts) }
-        for sender in LogSender.all(of: group, hosts, paths) { start(sender.name, sender.run) }
-        // A first copy of a database that is still setting itself up wouldn't start.
-        let isCopied = hosts.contains { !$0.hostStatus.details.copies(of: here).isEmpty }
-        guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else { return }
-        // Another name lets the job run at once: a copy is due as soon as a host has come or gone.
-        let holders = group.candidates(among: hosts).sorted().joined(separator: ", ")
-        start(
-            "copies of \(group.title) from \(host) in epoch \(group.epoch), \(group.copies) among \(holders)"
-        ) {
-            _ = try CopySender.renew(group, among: hosts, tries: 1, paths)
-        }
-    }
-
-    /// Removes what is left of copies that are no longer wanted, or of a move that failed.
-    private func tidy(_ group: VolumeGroup, _ hosts: [DomainHosts.Host]) {
-        let index = FileStatus(SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/index")
-        let isOld = index.map { $0.modified < WallClock.now() - 600 } ?? false
-        guard isOld || !CopySender.surplus(group, besides: [], hosts).isEmpty else { return }
-        start("former copies of \(group.title)") {
-            if isOld { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
-            CopySender.dropSurplus(group, besides: [], hosts, paths)
-        }
-    }
 }
 
 /// The agent and its processes, which are hidden subcommands.
@@ -249,6 +187,8 @@ package enum AgentProcesses {
         case HostAgent.subcommand: HostAgent.run()
         case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
+        case VolumeExamination.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
+        case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))
         default: return
         }
     }

@@ -8,6 +8,7 @@
 //   kept once that is right. They come through a relay behind a sidecar (`mesh forward` has the same), by a socket that only
 //   this user can open. A piece that broke off goes on where it ended, at whichever host.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

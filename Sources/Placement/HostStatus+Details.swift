@@ -15,6 +15,10 @@ extension HostStatus {
         package var own: Set<WorkloadName> = []
         /// The epochs of its volumes, and the copies that it keeps of other hosts' volumes.
         package var volumeRecords: [VolumeRecord] = []
+        /// By `NAMESPACE/NAME`. Nil on hosts of earlier releases, which know neither lineages nor the roles of mounts.
+        package var lineages: [String: LineageRecord]?
+        /// Tells the machine from others that have had its name; 0 where unknown.
+        package var machine: UInt64 = 0
         /// Whether it can send and keep copies of volumes; hosts of earlier releases can't.
         package var copiesVolumes = false
         /// In the order of their slots. Nil on hosts of earlier releases, which answer no queries of other hosts either.
@@ -50,6 +54,8 @@ extension HostStatus {
             static let own: UInt64 = 84
             static let instances: UInt64 = 180
             static let volumeRecords: UInt64 = 120
+            static let lineages: UInt64 = 122
+            static let machine: UInt64 = 124
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
             static let ports: UInt64 = 142
@@ -58,7 +64,7 @@ extension HostStatus {
         /// Passed over by hosts that don't know them.
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
-            Key.instances,
+            Key.instances, Key.lineages, Key.machine,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -70,6 +76,8 @@ extension HostStatus {
             }
             fields[Key.instances] = instances.map { .array($0.map(\.item)) }
             if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
+            fields[Key.lineages] = lineages.map { .members($0) { $0.item } }
+            if machine != 0 { fields[Key.machine] = .unsigned(machine) }
             if !leases.isEmpty {
                 fields[Key.leases] = .array(
                     leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
@@ -93,6 +101,10 @@ extension HostStatus {
             ports = fields[Key.ports].map(GatewayPort.list)
             instances = fields[Key.instances]?.asArray?.compactMap(InstanceStatus.init)
             copiesVolumes = fields.has(Key.volumeRecords)
+            if fields.has(Key.lineages) {
+                lineages = try fields.members(Key.lineages, name) { try? LineageRecord($0) }
+            }
+            machine = fields[Key.machine]?.asUnsigned ?? 0
             volumeRecords = try fields.optionalArray(Key.volumeRecords, name).map(VolumeRecord.init)
             for item in try fields.optionalArray(Key.leases, name) {
                 let row = try CBORFields(array: item, of: "leases")

@@ -36,6 +36,8 @@ final class Runner {
         case reload(Slot)
         /// The end of `mesh image pull`.
         case fetch(WorkloadName, pidfd: Int32)
+        /// The end of an examination of volumes.
+        case examination(WorkloadName, pidfd: Int32)
         /// The end of `mesh image update`.
         case update(Placing, pidfd: Int32)
         /// The end of the delivery of an alert.
@@ -76,6 +78,9 @@ final class Runner {
     var strandedChanges: Set<Slot> = []
     var reloads: [Slot: Reload] = [:]
     var fetches: [WorkloadName: ImageFetch] = [:]
+    /// An instance of each removed workload that has yet to end.
+    var removed: [WorkloadName: InstanceSupervisor.Kept] = [:]
+    var admissions: [WorkloadName: VolumeAdmission] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
     private var isEnding = false
     /// The host shuts down: until then it waits for other hosts to take its work over.
@@ -152,7 +157,8 @@ final class Runner {
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
-        guard supervisor.kept.isEmpty, own.placer.hostStatus.assignments.isEmpty, clients == 0, !alerting.isOn
+        guard supervisor.kept.isEmpty, own.placer.hostStatus.assignments.isEmpty, clients == 0,
+            !alerting.isOn, !isExamining
         else {
             idleUntil = nil
             return false
@@ -169,6 +175,7 @@ final class Runner {
             supervisor.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next,
             idleUntil,
             nextHistory(at: now), leanAt, hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
+            admissions.values.compactMap(\.retryAt).min(),
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now
@@ -199,6 +206,10 @@ final class Runner {
             sources[token] = nil
             close(pidfd)
             fetchEnded(name)
+        case .examination(let name, let pidfd)?:
+            sources[token] = nil
+            close(pidfd)
+            examinationEnded(name)
         case .update(let placing, let pidfd)?:
             sources[token] = nil
             close(pidfd)
@@ -272,6 +283,7 @@ final class Runner {
                 launch.at(name.number).forgetChanges(of: name.workload)
                 if name == Slot(WorkloadName.domainStore) { leaveDomain() }
                 if supervisor.instances(of: name.workload).isEmpty {
+                    noteRemoval(of: name.workload)
                     timetable.take(Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
                 }
             case .check(let name, let process, let question):
@@ -293,7 +305,7 @@ final class Runner {
                 spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
             if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
-            spec.environment += try beginLease(of: name)
+            spec.environment += try beginLease(of: name) + [spec.mounts.variable].compactMap { $0 }
             if spec.placement.count == .eachHost, entry.placement.scope == .domain, !spec.imageNames.isEmpty,
                 let host = placing?.host
             {
@@ -329,6 +341,7 @@ final class Runner {
         instances.forget(process)
         volumeUses.note(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         supervisor.begun[process] = nil
+        noteVolumes(of: supervisor.kept[name], .use)
         // A launch that a former runner has started is no child of this one.
         let status: Int32 = ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0

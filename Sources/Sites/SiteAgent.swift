@@ -6,6 +6,7 @@
 //   workload `mesh/sites`. It exchanges keys and certificates with the other hosts (`SitePeers`), and takes its turn at
 //   obtaining them (`SiteRenewal`). Caddy serves on while the agent is down.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

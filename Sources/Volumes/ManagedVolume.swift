@@ -18,6 +18,13 @@ package struct ManagedVolume {
         self.directory = directory
     }
 
+    /// - Parameter title: `NAMESPACE/NAME`.
+    package init(_ title: String, in paths: MeshPaths) {
+        let namespace = String(title.prefix { $0 != "/" })
+        let name = String(title.dropFirst(namespace.count + 1))
+        self.init(namespace: namespace, name: name, directory: paths.volumeDirectory(name, of: namespace))
+    }
+
     package var title: String { "\(namespace)/\(name)" }
 
     package static func all(in paths: MeshPaths) -> [ManagedVolume] {
@@ -55,7 +62,7 @@ package struct ManagedVolume {
                 let configuration = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
                     .configuration
             else { return false }
-            return configuration.image.volumes.contains { $0.source == .named(name) }
+            return spec.volumes.contains(title) || configuration.namedVolumes().contains(title)
         }
     }
 
@@ -74,6 +81,15 @@ package struct ManagedVolume {
     package var isLinked: Bool {
         FileStatus(directory, followsLink: false)?.isLink == true
             && FileStatus(directory)?.isDirectory == true
+    }
+
+    /// The path that its link names; nil where it is no link.
+    package var linkTarget: String? {
+        var buffer = [UInt8](repeating: 0, count: 4_096)
+        let count = buffer.withUnsafeMutableBytes {
+            readlink(directory, $0.baseAddress!.assumingMemoryBound(to: CChar.self), $0.count)
+        }
+        return count > 0 ? String(decoding: buffer.prefix(count), as: UTF8.self) : nil
     }
 
     /// A backup would silently omit the volume.

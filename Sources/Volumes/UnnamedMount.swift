@@ -1,5 +1,7 @@
-// A place where a workload writes data that is no named volume. mesh neither copies, moves nor backs up such data.
+// A mount to which a workload writes, and that mesh neither copies, moves nor backs up though its file doesn't say so: its order
+// is from before there were roles, a host's release is, or each instance has its own.
 
+import Applications
 import Images
 import Workloads
 
@@ -7,43 +9,28 @@ package enum UnnamedMount: Hashable {
     case bind(path: String)
     case declaredByImage(target: String)
 
-    /// Parts of a host that hold no data of a service. Removable disks appear below /run/media.
-    private static let systemTrees = [
-        "/proc", "/sys", "/dev", "/run", "/var/run", "/lib/modules", "/usr/src", "/var/lib/docker",
-        "/tmp/.X11-unix",
-    ]
-    private static let systemPaths: Set<String> = [
-        "/", "/etc", "/tmp", "/var/log", "/etc/localtime", "/etc/timezone",
-    ]
-
     /// Mounts of images that this host doesn't have are left out.
-    package static func all(
-        of configuration: WorkloadConfiguration, _ digests: ImageDigests, _ paths: MeshPaths
-    )
+    package static func all(of configuration: WorkloadConfiguration, _ spec: WorkloadSpec, _ paths: MeshPaths)
         -> [UnnamedMount]
     {
-        let store = ImageStore(paths: paths)
-        return configuration.images.flatMap { image -> [UnnamedMount] in
+        configuration.programImages.flatMap { program, image -> [UnnamedMount] in
+            let stated: [String] = spec.mounts.filter { $0.program == program && $0.role != .pinned }.map(
+                \.target)
             let binds = image.volumes.compactMap { volume -> UnnamedMount? in
-                guard case .path(let path) = volume.source, !volume.isReadOnly, !isOfSystem(path) else {
-                    return nil
-                }
+                guard case .path(let path) = volume.source, !volume.isReadOnly,
+                    !stated.contains(volume.target),
+                    !MountRoles.isOfHost(path, isReadOnly: false)
+                else { return nil }
                 return .bind(path: path)
             }
-            let stored = (try? ImageName(parsing: image.name)).flatMap { name in
-                digests[name].flatMap { store.image(name, digest: $0) } ?? store.image(name)
-            }
-            let targets = (stored?.volumes ?? []).compactMap { try? ConfigurationGrammar.volumeTarget($0) }
+            let targets: [String] =
+                ImageStore(paths: paths).declaredTargets(of: image.name, spec.images) ?? []
             return binds
-                + targets.sorted().filter { target in !image.volumes.contains { $0.target == target } }
+                + targets.filter { target in
+                    !stated.contains(target) && !image.volumes.contains { $0.target == target }
+                }
                 .map { .declaredByImage(target: $0) }
         }
-    }
-
-    private static func isOfSystem(_ path: String) -> Bool {
-        systemPaths.contains(path) || path.hasSuffix(".sock")
-            || !path.hasPrefix("/run/media/")
-                && systemTrees.contains { path == $0 || path.hasPrefix($0 + "/") }
     }
 
     package var wording: String {
@@ -53,12 +40,22 @@ package enum UnnamedMount: Hashable {
         }
     }
 
-    /// Advice on making the mount a named volume, or marking it as holding no data.
     package var advice: String {
+        let again = "apply the file again once all hosts have this release"
         switch self {
-        case .bind: "keep its data in a named volume, or add :ro if it is only read"
+        case .bind: return again
         case .declaredByImage(let target):
-            "mount a named volume at \(target) (docs/DATA.md says how the data gets there), or tmpfs if it is a cache"
+            return "\(again); with several instances, name a volume for \(target), or list it in scratch:"
         }
+    }
+}
+
+extension ImageStore {
+    /// The targets of an image's `VOLUME`s; nil where the image isn't here.
+    package func declaredTargets(of name: String, _ digests: ImageDigests) -> [String]? {
+        let stored = (try? ImageName(parsing: name)).flatMap { name in
+            digests[name].flatMap { image(name, digest: $0) } ?? image(name)
+        }
+        return stored?.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }.sorted()
     }
 }

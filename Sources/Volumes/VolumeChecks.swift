@@ -1,5 +1,6 @@
 // The findings of `mesh check` about the copies and backups that services ask for.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Placement
@@ -9,7 +10,8 @@ package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
         let own = ImageHost.ownName(paths)
-        return volumesAside(paths)
+        return volumesAside(hostStatuses, paths) + held(paths)
+            + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") }
             + ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
                 let volume = group.volumes[0]
                 let record =
@@ -22,9 +24,28 @@ package enum VolumeChecks {
             }
     }
 
-    private static func volumesAside(_ paths: MeshPaths) -> [Finding] {
+    private static func held(_ paths: MeshPaths) -> [Finding] {
+        guard let runner = try? RunnerClient(paths) else { return [] }
+        return [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap { $0 }.flatMap { hosts in
+            ((try? hosts.groups()) ?? []).compactMap { group -> Finding? in
+                guard let held = try? HeldVolume(among: group.volumes, home: group.home, hosts) else {
+                    return nil
+                }
+                return .bad(
+                    "volumes", "\(group.title) waits: \(held.reason)",
+                    fix: held.advice.joined(separator: "; "))
+            }
+        }
+    }
+
+    private static func volumesAside(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
         let failures = OrphanedChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
-        let names = ManagedVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
+        let own: String? = ImageHost.ownName(paths)
+        let names: [String] =
+            ManagedVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
+            + hosts.filter { $0.host != own }.flatMap { host in
+                host.volumes.filter { $0.contains("@") }.sorted().map { "\($0) on \(host.host)" }
+            }
         guard let first = names.first else { return failures }
         let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
         return failures + [

@@ -1,5 +1,6 @@
 // The containers of one project on all hosts, as this host's runner knows them. Nothing of other namespaces gets past here.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

@@ -1,7 +1,9 @@
 // Serves one connection of another host, and hands each request to the code for its subject.
 
+import AgentLogic
 import HostClient
 import HostSupport
+import Placement
 import Sites
 import SystemIO
 import Volumes
@@ -35,6 +37,8 @@ final class RequestRouter {
     }
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
+        // A host that has just booted answers this before it hears its domain.
+        if request == .inventory { return .bytes(HostInventory.own(paths).encoded()) }
         let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
         self.volumes = volumes
         switch request {
@@ -45,14 +49,24 @@ final class RequestRouter {
         case .adopt(let volume, let time, let isLoss):
             try volumes.adopt(volumes.operated(volume), time, isLoss)
         case .hold(let volume, let orders): try volumes.hold(orders, for: volume)
-        case .drop(let volume): try volumes.drop(volume)
-        case .log(let volume): try HeldLog.receive(volume, over: link, paths)
+        case .drop(let volume, let lineages): try volumes.drop(volume, lineages)
+        case .accept(let volume, let acceptance): try volumes.accept(volumes.operated(volume), acceptance)
+        case .findPaths(let paths): return .bytes(try volumes.find(paths))
+        case .returnToOrigin(let volume):
+            return .bytes(
+                Array(
+                    OriginDirectory.returnData(of: try volumes.operated(volume), paths).joined(
+                        separator: "\n"
+                    ).utf8))
+        case .log(let volume, let hasLineages):
+            try HeldLog.receive(volume, hasLineages: hasLineages, over: link, paths)
         case .key(let volume):
             return try BackupKey.answer(to: link.peer, for: volumes.hosts.group(withVolume: volume), paths)
         case .repository(let volume, let id):
             try HeldRepository.serve(volume, keyID: id, over: link, volumes.hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw HostMessage.unexpected
+        case .inventory, .query, .bytes, .done, .more, .blocks, .renewed, .refused:
+            throw HostMessage.unexpected
         }
         return .done
     }

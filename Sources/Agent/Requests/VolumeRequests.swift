@@ -1,5 +1,6 @@
 // Answers another host's requests about volumes. Each is judged by this host's own orders, and by the caller's certificates.
 
+import AgentLogic
 import ConfigFiles
 import Glibc
 import HostClient
@@ -78,13 +79,21 @@ final class VolumeRequests {
                 fix: "add a host of the same kind")
         }
         let records = VolumeRecords(paths: paths)
-        if let newer = records.copies(of: record.volumes).first, newer.epoch > record.epoch {
+        if let newer = records.copies(of: record.volumes).first(where: {
+            CopyRules.verdict(on: record, over: $0) == .refuse
+        }) {
             throw CommandError(
                 "it has a copy of newer data, from \(newer.source)",
                 fix: "if that isn't needed, remove it there: mesh volume remove \(newer.volumes[0])")
         }
         do {
             let copy = try HeldCopy(of: record.volumes, paths)
+            // The record counts as it is under the copy's lock.
+            if let held = records.copies(of: record.volumes).first(where: { $0.volumes == record.volumes }),
+                CopyRules.verdict(on: record, over: held) != .replace
+            {
+                try copy.setAside(held)
+            }
             try copy.receive(digest, over: link)
             try copy.publish(record)
         }
@@ -95,7 +104,13 @@ final class VolumeRequests {
                     || !hosts.groups().contains { $0.volumes.contains(volume) }
                     || records.copies(of: [volume]).first != older
             }
-            if isReplaced { try HeldCopy(of: older.volumes, paths).remove(older) }
+            guard isReplaced else { continue }
+            let copy = try HeldCopy(of: older.volumes, paths)
+            if CopyRules.verdict(on: record, over: older) == .replace {
+                try copy.remove(older)
+            } else {
+                try copy.setAside(older)
+            }
         }
     }
 
@@ -108,10 +123,12 @@ final class VolumeRequests {
             guard failure.isEmpty else {
                 throw CommandError(failure, fix: "\(member.spec.workload) needs it")
             }
-            if let path = member.spec.paths.first(where: { $0.hasPrefix("/") && FileStatus($0) == nil }) {
+            if let path = member.spec.paths.first(where: {
+                $0.hasPrefix("/") && member.spec.needs(path: $0) && FileStatus($0) == nil
+            }) {
                 throw CommandError(
                     "\(path) isn't there, which \(member.spec.workload) mounts",
-                    fix: "copy it there: mesh moves named volumes alone")
+                    fix: "copy it there: mesh moves only the mounts that hold data")
             }
             try StandbyImages.fetch(for: member.spec, paths)
         }
@@ -131,7 +148,23 @@ final class VolumeRequests {
         }
     }
 
-    func drop(_ volume: String) throws {
+    /// An operator could learn the same by an order that mounts them.
+    func find(_ paths: [String]) throws -> [UInt8] {
+        guard !link.peer.operates.isEmpty else {
+            throw CommandError(
+                "\(link.peer.host) has no operator's key",
+                fix: "type this on a host that operates the domain (mesh hosts)")
+        }
+        return paths.map { FileStatus($0) == nil ? 0 : 1 }
+    }
+
+    func accept(_ group: VolumeGroup, _ acceptance: HostMessage.Acceptance) throws {
+        try refuseUninvited(group)
+        try VolumeExaminer(group, paths).accept(acceptance)
+    }
+
+    /// - Parameter lineages: the home's; empty for a person's command.
+    func drop(_ volume: String, _ lineages: [String: Lineage]) throws {
         let peer: HostPeer = link.peer
         let home = (try? hosts.group(withVolume: volume))?.home
         for record in VolumeRecords(paths: paths).copies(of: [volume]) {
@@ -143,7 +176,13 @@ final class VolumeRequests {
                     "its copy of \(volume) isn't \(peer.host)'s",
                     fix: "remove it there: mesh volume remove \(volume)")
             }
-            try HeldCopy(of: record.volumes, paths).remove(record)
+            let copy = try HeldCopy(of: record.volumes, paths)
+            let compared: [String: Lineage] = record.lineages.filter { lineages[$0.key] != nil }
+            if CopyRules.mayDelete(compared, beside: lineages) {
+                try copy.remove(record)
+            } else {
+                try copy.setAside(record)
+            }
         }
     }
 
@@ -154,7 +193,7 @@ final class VolumeRequests {
             throw CommandError("its order has \(group.title) on \(group.home)", fix: "try again")
         }
         guard !host.isEmpty else {
-            return try CopySender.renew(group, among: try hosts.all(), tries: 5, paths)
+            return try CopySender.renew(group, in: try hosts.volumeView(), tries: 5, paths)
         }
         if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
             throw CommandError(

@@ -1,5 +1,6 @@
 // The directory of this host's executables, and the processes that run them, compared with a release.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

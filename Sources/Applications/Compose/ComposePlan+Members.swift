@@ -137,6 +137,9 @@ extension ComposePlan {
         }
         (joined.hostPaths, joined.files) = (joined.hostPaths + guest.hostPaths, joined.files + guest.files)
         joined.grantedPaths += guest.grantedPaths
+        joined.configuration.placement.data.exceptions.scratch += other.placement.data.exceptions.scratch
+        joined.configuration.placement.data.exceptions.shared += other.placement.data.exceptions.shared
+        joined.configuration.placement.data.exceptions.local += other.placement.data.exceptions.local
         if let contradiction = joined.configuration.contradictions().first { throw contradiction.error }
         owner = joined
         let isEarly = other.needs.contains(Need(workload: own.workload, condition: .healthy))

@@ -32,6 +32,7 @@ package struct ComposePlan {
         let host = host.avoiding(ComposeService.fixedPorts(of: project))
         var proxy = TraefikLabels()
         let openMiddlewares = TraefikLabels.openMiddlewares(of: services)
+        var matchedExceptions: Set<String> = []
         for entry in services {
             let location = "services.\(entry.key)"
             guard project.isChosen(entry) else {
@@ -60,9 +61,11 @@ package struct ComposePlan {
             inspection.append(own.findings)
             offers += service.offers + [service.siteOffer].compactMap { $0 }
             proxy.add(service.routes)
+            matchedExceptions.formUnion(service.matchedExceptions)
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
         inspection.add(MisplacedSettings(project).findings)
+        inspection.append(ComposePlan.unmatchedExceptions(of: project, besides: matchedExceptions))
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
         }.map(\.element)

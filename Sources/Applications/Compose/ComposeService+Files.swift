@@ -51,13 +51,19 @@ extension ComposeService {
                     fix: "write ro or rw")
             }
         }
-        let isPath = parts[0].hasPrefix("/") || parts[0].hasPrefix(".") || parts[0].hasPrefix("~")
-        let source: Volume.Source =
-            isPath
-            ? .path(item.source.whole(parts[0], home: readerContext.home)) : try named(parts[0], item)
         try mount(
-            source, at: parts[1], isReadOnly: isReadOnly,
-            isMade: isPath && !ComposeService.isFile(parts[0], at: parts[1]), item)
+            try source(parts[0], item), at: parts[1], isReadOnly: isReadOnly,
+            isMade: ComposeService.isPath(parts[0]) && !ComposeService.isFile(parts[0], at: parts[1]), item)
+    }
+
+    private static func isPath(_ source: String) -> Bool {
+        ["/", ".", "~"].contains(where: source.hasPrefix)
+    }
+
+    /// A path, or the name of a volume.
+    func source(_ text: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
+        ComposeService.isPath(text)
+            ? .path(item.source.whole(text, home: readerContext.home)) : try named(text, item)
     }
 
     private mutating func readLong(_ item: ComposeValue) throws(FileNote) {
@@ -101,7 +107,7 @@ extension ComposeService {
     }
 
     /// Resolves a volume that the top-level `volumes:` declares.
-    private func named(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
+    func named(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
         guard let entry = project.root["volumes"]?.entry(named: name) else {
             throw item.note(
                 "the volume \(name) isn't below volumes:",

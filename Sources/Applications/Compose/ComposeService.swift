@@ -22,6 +22,9 @@ package struct ComposeService {
     /// The location of the current key.
     private var location = (line: 1, key: "", file: "")
 
+    /// The entries of `scratch:`, `shared:` and `local:` at the top that name its mounts, each behind its key.
+    var matchedExceptions: Set<String> = []
+
     init(
         _ entry: ComposeValue.Entry, _ name: WorkloadName, names: ComposeNames, project: ComposeProject,
         readerContext: ComposeProject.ReaderContext, host: ComposeHost
@@ -62,6 +65,11 @@ package struct ComposeService {
         }
         if let own = value.entries.first(where: { $0.key == "x-mesh" }) {
             attempt(own) { (service) throws(FileNote) in try service.readOwn(own.value) }
+        }
+        if value["x-mesh"]?["state"] == nil {
+            attempt(entry) { (service) throws(FileNote) in
+                try service.readDefaults(service.project.root["x-mesh"])
+            }
         }
         if !findings.contains(where: \.isRefusal) {
             location = (entry.line, "services.\(entry.key)", value.source.path)
@@ -276,7 +284,7 @@ package struct ComposeService {
     }
 
     /// The value replaces the one derived from other keys.
-    private mutating func read(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
+    mutating func read(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
         let own = ConfigurationNames(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)
         var fresh = WorkloadConfiguration(workload: configuration.workload)

@@ -17,14 +17,7 @@ package final class ComposeSource: Sendable {
 
     /// The path with the directory before it where it doesn't begin at the root, and without `.` and `..`.
     func whole(_ path: String, home: String) -> String {
-        let text =
-            path == "~" || path.hasPrefix("~/")
-            ? home + path.dropFirst() : path.hasPrefix("/") ? path : "\(directory)/\(path)"
-        var parts: [Substring] = []
-        for part in text.split(separator: "/") where part != "." {
-            if part == ".." { _ = parts.popLast() } else { parts.append(part) }
-        }
-        return "/" + parts.joined(separator: "/")
+        MountRoles.whole(path == "~" || path.hasPrefix("~/") ? home + path.dropFirst() : path, in: directory)
     }
 }
 

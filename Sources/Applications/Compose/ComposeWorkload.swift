@@ -95,6 +95,8 @@ package struct ComposeWorkload: Sendable {
     /// Services that share its network, itself first: one for each of its programs. Empty where none does.
     package var members: [ComposeWorkload] = []
     package var networks: [NetworkMembership] = []
+    /// The keys of `x-mesh` that it has from the top of its file, or from a volume. They count only if it has data.
+    package var inheritedKeys: Set<String> = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {
         service = entry.key

@@ -50,7 +50,15 @@ struct MisplacedSettings {
 
     private mutating func judge(_ entry: ComposeValue.Entry, below path: [String]) {
         let name = MisplacedSettings.name
-        let entries = entry.value.entries
+        // The top of a file has the defaults for data, and a volume those for its users.
+        let defaults: [String] =
+            entry.key != name
+            ? []
+            : path.isEmpty
+                ? ComposeService.protectionKeys + ComposeService.exceptionKeys
+                : path.count == 2 && path[0] == "volumes" ? ComposeService.protectionKeys : []
+        let entries = entry.value.entries.filter { !defaults.contains($0.key) }
+        if entries.isEmpty, !entry.value.entries.isEmpty { return }
         let isRead = path.count == 2 && ["services", "secrets", "configs"].contains(path[0])
         let fate: ComposeKey.Fate
         if isRead, entry.key == name {
@@ -65,8 +73,11 @@ struct MisplacedSettings {
             let service =
                 path.first == "services" && path.count > 1
                 ? "the service \(path[1])" : "each service that needs it"
+            let keys: String = entries.map(\.key).joined(separator: ", ")
             fate = .ignored(
-                "mesh doesn't read it there", fix: "write it as \(name): directly into \(service)")
+                entries.count < entry.value.entries.count
+                    ? "mesh doesn't read \(keys.prefix(200)) there" : "mesh doesn't read it there",
+                fix: "write it as \(name): directly into \(service)")
         }
         findings.append(
             ComposeFinding(

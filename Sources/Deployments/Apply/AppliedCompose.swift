@@ -120,6 +120,15 @@ package struct AppliedCompose {
         }
     }
 
+    /// Those of them that no profile would bring back.
+    package func departed(in paths: MeshPaths) -> [WorkloadName] {
+        let known: [String] = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
+        let names = Set(workloads.map(\.configuration.workload))
+        return kept(in: paths).filter {
+            $0.1.source == source && !names.contains($0.0) && !known.contains($0.0.name)
+        }.map(\.0)
+    }
+
     /// mesh's own settings that have no effect where or as they are written.
     package var ignoredSettings: [FileNote] {
         plan.findings.compactMap { finding in

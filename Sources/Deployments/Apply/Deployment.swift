@@ -2,6 +2,7 @@
 //
 // The orders are the domain's where this host may operate it for that name, and else for this host alone.
 
+import AgentLogic
 import Applications
 import HostClient
 import HostSupport
@@ -22,6 +23,10 @@ package struct Deployment {
         let isSame: Bool
         /// The former order, where it works and can come back should the new version fail.
         var fallback: PlacementOrder.Subject?
+        /// Whether the workload was stopped or removed, after which its owner may have replaced its files on purpose.
+        var wasDown = false
+        /// Whether the data of a bind is known to be on its home, so that no other host can stand in.
+        var hasOrigin = false
 
         var subject: PlacementOrder.Subject { .run(spec, isStopped: false, turn: turn) }
         var name: WorkloadName { spec.workload }
@@ -32,6 +37,8 @@ package struct Deployment {
     private var steps: [Step] = []
     /// Port relays to remove.
     private var formerPortRelays: [(name: WorkloadName, scope: OrderScope)] = []
+    /// Workloads to stop before others take their data.
+    private var formerWriters: [(name: WorkloadName, stop: PlacementOrder.Subject, scope: OrderScope)] = []
     /// Empty in a dry run if no workload is managed yet.
     private var hosts: [OrderScope: DomainHosts] = [:]
     private let trustDomain: String?
@@ -42,12 +49,15 @@ package struct Deployment {
     package var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
 
     /// - Parameters:
+    ///   - departed: workloads of the same file that it no longer names.
     ///   - isDryRun: nothing is started or changed for it.
     ///   - hasPendingInvites: others were just invited, and will take part.
     package init(
-        _ workloads: [AppliedWorkload], _ directories: MeshDirectories, trustDomain: String?, isDryRun: Bool,
-        hasPendingInvites: Bool
+        _ applied: [AppliedWorkload], _ directories: MeshDirectories, mounts: AppliedMounts,
+        departed: [WorkloadName],
+        trustDomain: String?, isDryRun: Bool, hasPendingInvites: Bool
     ) throws {
+        var workloads: [AppliedWorkload] = applied
         self.trustDomain = trustDomain
         if let runner = isDryRun
             ? try RunnerClient.connectIfWorkloadsExist(directories) : try RunnerClient.started(directories)
@@ -76,6 +86,14 @@ package struct Deployment {
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
         var homes = VolumeHomes(
             standing: try hosts[.domain]?.placed().works ?? [], applied: workloads.map(\.dataVolumes))
+        if let domain = hosts[.domain],
+            workloads.contains(where: { operated.contains($0.spec.workload) && !$0.spec.mounts.isEmpty })
+        {
+            var origins = try BindOrigins(domain, shared: shared, isDryRun: isDryRun)
+            try origins.refuse(absorbed: mounts.absorbed)
+            origins.settle(&workloads, &homes)
+            notes += origins.notes
+        }
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), directories.paths)
         for var workload in Need.sorted(workloads, by: \.spec) {
             let name = workload.spec.workload
@@ -94,6 +112,29 @@ package struct Deployment {
                 try hosts[scope]?.order(of: name.portRelay)?.spec != nil
             {
                 formerPortRelays.append((name.portRelay, scope))
+            }
+        }
+        try findFormerWriters(among: departed)
+    }
+
+    /// A service that was renamed must not write to its data beside its successor.
+    private mutating func findFormerWriters(among departed: [WorkloadName]) throws {
+        let taken = Set(steps.filter { $0.change == .new }.flatMap(\.spec.dataVolumes))
+        for (scope, hosts) in hosts where !taken.isEmpty {
+            for name in departed where hosts.mayOperate(name) {
+                guard case .run(let spec, false, let turn)? = try hosts.order(of: name)?.subject else {
+                    continue
+                }
+                let written: [String] =
+                    (spec.typed?.writtenVolumes ?? [])
+                    + spec.mounts.filter { $0.isRedirected && !$0.isReadOnly }.map {
+                        spec.title(ofVolume: $0.volume)
+                    }
+                guard let volume = written.first(where: taken.contains) else { continue }
+                formerWriters.append((name, .run(spec, isStopped: true, turn: turn), scope))
+                notes.append(
+                    "note: \(name) is stopped, since the file no longer names it, and a new service has \(volume)"
+                )
             }
         }
     }
@@ -121,7 +162,13 @@ package struct Deployment {
         let mounts = workload.configuration.images.flatMap(\.volumes)
         let shared = workload.compose?.imageVolumes.map(\.target) ?? []
         guard let before = former.typed, mounts != before.images.flatMap(\.volumes) else { return }
-        for case .declaredByImage(let target) in UnnamedMount.all(of: before, former.images, paths)
+        // A volume that is mounted under the same name keeps the data.
+        var unstated: WorkloadSpec = former
+        unstated.mounts = former.mounts.filter { mount in
+            !mount.isRedirected
+                || mounts.contains { $0.target == mount.target && $0.source == .named(mount.volume) }
+        }
+        for case .declaredByImage(let target) in UnnamedMount.all(of: before, unstated, paths)
         where mounts.contains(where: { $0.target == target }) && !shared.contains(target) {
             notes.append(
                 "warning: \(former.workload): the new mount at \(target) hides the data that it had there; mesh rollback"
@@ -155,6 +202,7 @@ package struct Deployment {
         }
         if scope == .domain, let domain = hosts[.domain] {
             try ExclusiveHome.settle(&workload.spec, former: old, &homes, domain)
+            BindOrigins.complete(&workload.spec)
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
@@ -163,7 +211,10 @@ package struct Deployment {
         if scope == .domain, change.needsStart { spec = try spec.salted() }
         var step = Step(
             scope: scope, spec: spec, turn: turn, change: change,
-            isSame: change == .none && !isStopped && !isOrphan && old?.placement == workload.spec.placement)
+            isSame: change == .none && !isStopped && !isOrphan && old?.placement == workload.spec.placement
+                && old?.mounts == workload.spec.mounts)
+        step.wasDown = old == nil || isStopped
+        step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         if let old, change.needsStart, !step.isPortRelay { step.fallback = try fallback(of: step, to: old) }
         return step
     }
@@ -179,7 +230,7 @@ package struct Deployment {
             })
         else { return nil }
         var old = former
-        old.placement.home = step.spec.placement.home
+        old.continueHome(of: step.spec)
         // The name leads to the new image. A domain's orders pin theirs in any case.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let store = ImageStore(paths: hosts.runner.paths)
@@ -205,6 +256,8 @@ package struct Deployment {
     // MARK: Carrying it out
 
     package func carryOut(_ outcomes: inout ManagedOutcomes) throws {
+        for (_, stop, scope) in formerWriters { try hosts[scope]?.send(stop) }
+        for (name, _, scope) in formerWriters { try hosts[scope]?.waitUntilEnded([name]) }
         for (portRelay, scope) in formerPortRelays { try hosts[scope]?.send(.remove(portRelay)) }
         for (portRelay, scope) in formerPortRelays { try hosts[scope]?.waitUntilEnded([portRelay]) }
         // A port relay begins once its workload has let go of the port.
@@ -236,7 +289,10 @@ package struct Deployment {
     private func report(
         _ step: Step, _ hosts: DomainHosts, _ before: Set<Int32>, _ outcomes: inout ManagedOutcomes
     ) throws {
-        let outcome = try wait(for: step, hosts)
+        var outcome = try wait(for: step, hosts)
+        if case .failed = outcome, try acceptOnlyInstance(of: step, hosts) {
+            outcome = try wait(for: step, hosts)
+        }
         guard case .runs(let instances) = outcome else {
             let waits =
                 step.spec.placement.home.isEmpty ? nil : try PendingWorkload.all(hosts, of: step.name).first
@@ -278,6 +334,22 @@ package struct Deployment {
         }
     }
 
+    /// People reset a service by removing it with its files. Where no other instance exists, there is nothing to wait for.
+    private func acceptOnlyInstance(of step: Step, _ hosts: DomainHosts) throws -> Bool {
+        guard step.wasDown,
+            let group = try hosts.groups().first(where: { $0.workloads.contains(step.name.description) }),
+            let held = try HeldVolume(among: step.spec.volumes, home: group.home, hosts),
+            try group.volumes.allSatisfy({
+                try HeldVolume(among: [$0], home: group.home, hosts)?.isOnlyInstance != false
+            })
+        else { return false }
+        try VolumeRecovery.accept(group, hosts)
+        Notices.send(
+            Table.visible("note: \(held.reason); it has no copy, and \(step.name) begins with what is there")
+                + "\n")
+        return true
+    }
+
     /// A workload that must never run twice is only one host's to take: where that one can't, the next is named.
     private func wait(for step: Step, _ hosts: DomainHosts) throws -> DomainHosts.Outcome {
         var spec = step.spec
@@ -294,10 +366,11 @@ package struct Deployment {
                 })
             else { return outcome }
             refused.insert(home)
-            guard let next = try? ExclusiveHome.choose(for: spec, hosts, but: refused),
+            guard !step.hasOrigin, let next = try? ExclusiveHome.choose(for: spec, hosts, but: refused),
                 !refused.contains(next)
             else { return outcome }
-            spec.placement.home = next
+            ExclusiveHome.setHome(of: &spec, to: next, try hosts.all())
+            BindOrigins.complete(&spec, after: home)
             try hosts.send(.run(spec, isStopped: false, turn: step.turn))
         }
     }

@@ -1,6 +1,7 @@
 // Settings that are meant to protect something, and have no effect. `mesh plan` and `mesh apply` warn of each one, and the order
 // keeps it, so that `mesh check` fails until the file is mended.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity
@@ -24,7 +25,7 @@ package enum IgnoredSettings {
         let members = workloads.map { workload in
             var spec = workload.spec
             // On a lone host generated volumes tie services together, too.
-            spec.volumes = isInDomain ? workload.dataVolumes : workload.configuration.namedVolumes()
+            spec.volumes = isInDomain ? workload.dataVolumes : workload.volumes
             spec.placement.home = ""
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }.filter { !$0.spec.volumes.isEmpty }
@@ -62,12 +63,20 @@ package enum IgnoredSettings {
                     fix: "keep the data in a service that runs once")
             ]
         }
-        let mounts = UnnamedMount.all(of: workload.configuration, workload.spec.images, paths)
+        if data.takesOver, let mount = workload.spec.mounts.first(where: { $0.role == .local }) {
+            return [
+                ConfigurationError(
+                    "\(name): takeover has no effect beside \(mount.wording), which never leaves its host",
+                    fix: "write copies: 2 in its place")
+            ]
+        }
+        let mounts = UnnamedMount.all(of: workload.configuration, workload.spec, paths)
         guard mounts.isEmpty, workload.dataVolumes.isEmpty else {
             return mounts.map { ConfigurationError("\(subject) on \($0.wording)", fix: $0.advice) }
         }
         return [
-            ConfigurationError("\(subject) without a named volume", fix: "mount one, or remove the setting")
+            ConfigurationError(
+                "\(subject) without a mount that holds data", fix: "mount a volume, or remove the setting")
         ]
     }
 

@@ -2,13 +2,12 @@
 // they get a name, as volumes do that the file declares without one.
 
 import Applications
-import Glibc
 import HostClient
 import HostSupport
 import Identity
 import Images
 import Primitives
-import SystemIO
+import Volumes
 import Workloads
 
 package enum SharedVolumes {
@@ -63,26 +62,12 @@ package enum SharedVolumes {
         return (volumes, shared)
     }
 
-    /// Moves the data of a volume that was an instance's own to its name. A program that runs goes on writing to it, and
-    /// a link in the former place serves the former version, should that come back.
+    /// Gives the volumes that were an instance's own their names.
     static func adopt(_ workloads: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
         for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
-            let location = paths.volumeDirectory(volume.name, of: volume.owner.namespace)
-            let changes = paths.managedChangesDirectory(volume.owner)
-            let former = FileBytes.names(in: changes).sorted().map {
-                MeshPaths.imageVolume(at: volume.target, in: "\(changes)/\($0)")
-            }
-            .first { FileStatus($0, followsLink: false)?.isDirectory == true }
-            guard let former, FileStatus(location) == nil else { continue }
-            try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
-            let moved = try UserNamespaceRun.run(["mv", "-T", "--", former, location])
-            guard moved.hasSucceeded else {
-                throw CommandError(
-                    "\(volume.target) of \(volume.owner) can't become the volume \(volume.name): "
-                        + ImageToolErrors.lastOutput(moved.errorOutput),
-                    fix: "check whether the disk has room")
-            }
-            symlink(location, former)
+            try ImageVolumes.adopt(
+                ManagedVolume("\(volume.owner.namespace)/\(volume.name)", in: paths), at: volume.target,
+                of: volume.owner, isInUse: false, paths)
         }
     }
 }

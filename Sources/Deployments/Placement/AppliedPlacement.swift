@@ -26,7 +26,7 @@ package enum AppliedPlacement {
                 workload.spec.placement.conditions.append(
                     PlacementSettings.Condition(label: "host", value: host, isWanted: true))
             }
-            workload.spec.volumes = configuration.namedVolumes()
+            workload.spec.volumes = workload.volumes
             if configuration.image.name.isEmpty {
                 workload.spec.programs =
                     ([configuration.command] + configuration.programs.filter { !$0.hasImage }.map(\.command))
@@ -102,10 +102,13 @@ package enum AppliedPlacement {
                 spec.volumes.removeAll { $0 == "\(namespace)/\(name)" }
             case .path(let path):
                 let whole = path.hasPrefix("/") ? path : "\(spec.directory)/\(path)"
+                let stated: Mount? = spec.mounts.first {
+                    $0.target == volume.target && $0.path == MountRoles.whole(path, in: spec.directory)
+                }
                 let name = GeneratedVolume.name(ofFile: whole)
                 // A path that the program may write is used in place.
-                guard volume.isReadOnly, let file = file(whole, as: name, &room) else {
-                    spec.paths.append(whole)
+                guard volume.isReadOnly, stated == nil, let file = file(whole, as: name, &room) else {
+                    spec.paths.append(stated?.path ?? whole)
                     continue
                 }
                 volumes[index].source = .named(name)

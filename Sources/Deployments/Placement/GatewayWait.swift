@@ -1,5 +1,6 @@
 // Waiting until the hosts' gateways have opened or closed the ports of an order.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

@@ -3,6 +3,7 @@
 // If any name in a command's files is the domain's, nothing is started or changed. While the domain is unreachable, this host's
 // last knowledge of it counts, and workloads that must never run twice aren't started at all.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -147,7 +148,7 @@ package struct OwnedNames {
         let begin = monotonicMilliseconds()
         return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws(CommandError) -> Bool? in
             let all = try hosts.all()
-            if try hosts.placed().isHeard, all.count > 1 { return ExclusiveHome.isMajority(of: all) }
+            if try hosts.placed().isHeard, all.count > 1 { return all.isMajorityAlive }
             let others = ((try? NodeQuery.hosts(hosts.runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
             // The other hosts are up, and take no part in deciding what runs.

@@ -3,6 +3,7 @@
 // Each order is signed as `mesh apply` would write it for the domain, with the launch version that it has. By that the runner
 // knows its running instances for those of the new order. Workloads with volumes have their home here.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity
@@ -130,6 +131,7 @@ package struct WorkloadSharing {
             if ExclusiveHome.isNeeded(by: adopted) {
                 adopted.placement.isExclusive = true
                 adopted.placement.home = host
+                BindOrigins.complete(&adopted)
             }
             return (adopted.workload, .run(adopted, isStopped: isStopped, turn: turn))
         }

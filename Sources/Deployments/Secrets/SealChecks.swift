@@ -1,5 +1,6 @@
 // The hosts that keep orders from being sealed, for `mesh check` and `mesh apply`.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

@@ -6,6 +6,7 @@
 //   another, and a host whose answers aren't read waits. A host is silent if it isn't connected within the timeout, or has
 //   said nothing for 2 s while its heartbeats have stopped.
 
+import AgentLogic
 import CLinuxShims
 import Glibc
 import HostSupport

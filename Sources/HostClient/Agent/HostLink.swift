@@ -6,6 +6,7 @@
 //   run Noise NN, and sign its hash with their issuers' keys, the caller also with its operator's key if it has one. The
 //   certificates of these keys say for which names a host may have data, or decide about it.
 
+import AgentLogic
 import Glibc
 import HostSupport
 import Identity

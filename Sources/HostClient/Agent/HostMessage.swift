@@ -5,6 +5,15 @@ import Placement
 import Primitives
 
 package enum HostMessage: Equatable {
+    package enum Acceptance: UInt64 {
+        /// The volumes that wait.
+        case held = 0
+        /// All volumes, on a host that is about to become the home.
+        case all = 1
+        /// The same, and no directory of the user's is taken for a missing volume.
+        case empty = 2
+    }
+
     /// A home has a new snapshot, whose index has this hash. The answer is `done` or `more`; then the index follows, `blocks`
     /// asks for some of its blocks, and each of them is a message of its own.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
@@ -16,9 +25,19 @@ package enum HostMessage: Equatable {
     case adopt(volume: String, time: UInt64, isLoss: Bool = false)
     /// To a home, before the stop of a move: signed orders that start the service again, should the last pass fail.
     case hold(volume: String, orders: [[UInt8]])
-    case drop(volume: String)
-    /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`.
-    case log(volume: String)
+    /// To a holder. With `lineages`, the home's, it deletes only an ancestor of those, and sets any other copy aside.
+    case drop(volume: String, lineages: [String: Lineage] = [:])
+    /// Asks for the host's records of volumes and copies, which come as `bytes` of a `HostStatus`.
+    case inventory
+    /// Asks which of these paths exist. `bytes` answers with a 1 or a 0 for each.
+    case findPaths([String])
+    /// To a home: its directories of the group's volumes are the data from now on.
+    case accept(volume: String, Acceptance)
+    /// To the origin of binds: their data takes the place of the user's directories. `bytes` answers with a text for the user.
+    case returnToOrigin(volume: String)
+    /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`. With `hasLineages`,
+    /// a frame with the volumes' lineages follows each batch.
+    case log(volume: String, hasLineages: Bool = false)
     /// Asks for the key of a service's backups, which comes as `bytes`.
     case key(volume: String)
     /// Opens a `HeldRepository`. After `done`, the head and body of each request follow, and `bytes` answers them.
@@ -52,8 +71,15 @@ package enum HostMessage: Equatable {
                 [.unsigned(4), .text(volume), .unsigned(time), .bool(isLoss)]
             case .hold(let volume, let orders):
                 [.unsigned(80), .text(volume), .byteStrings(orders)]
-            case .drop(let volume): [.unsigned(5), .text(volume)]
-            case .log(let volume): [.unsigned(60), .text(volume)]
+            case .drop(let volume, let lineages):
+                [.unsigned(5), .text(volume)] + (lineages.isEmpty ? [] : [lineages.item])
+            case .inventory: [.unsigned(6)]
+            case .findPaths(let paths): [.unsigned(9), .texts(paths)]
+            case .accept(let volume, let acceptance):
+                [.unsigned(7), .text(volume), .unsigned(acceptance.rawValue)]
+            case .returnToOrigin(let volume): [.unsigned(8), .text(volume)]
+            case .log(let volume, let hasLineages):
+                [.unsigned(60), .text(volume)] + (hasLineages ? [.bool(true)] : [])
             case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
             case .key(let volume): [.unsigned(62), .text(volume)]
             case .repository(let volume, let id): [.unsigned(63), .text(volume), .text(id)]
@@ -80,8 +106,12 @@ package enum HostMessage: Equatable {
         case 3: self = try .prepare(volume: fields.text(0))
         case 4: self = try .adopt(volume: fields.text(0), time: fields.unsigned(1), isLoss: fields.isTrue(2))
         case 80: self = try .hold(volume: fields.text(0), orders: fields.array(1).compactMap(\.asBytes))
-        case 5: self = try .drop(volume: fields.text(0))
-        case 60: self = try .log(volume: fields.text(0))
+        case 5: self = try .drop(volume: fields.text(0), lineages: [String: Lineage](fields, 1))
+        case 6: self = .inventory
+        case 9: self = try .findPaths(fields.texts(0))
+        case 7: self = try .accept(volume: fields.text(0), fields.choice(1))
+        case 8: self = try .returnToOrigin(volume: fields.text(0))
+        case 60: self = try .log(volume: fields.text(0), hasLineages: fields.isTrue(1))
         case 61: self = try .bytes(fields.bytes(0))
         case 62: self = try .key(volume: fields.text(0))
         case 63: self = try .repository(volume: fields.text(0), keyID: fields.text(1))

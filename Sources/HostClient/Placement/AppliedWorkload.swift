@@ -36,15 +36,19 @@ package struct AppliedWorkload {
         self.generatedVolumes = generatedVolumes
     }
 
-    /// The workload's named volumes that hold data, as `NAMESPACE/NAME`.
-    package var dataVolumes: [String] {
-        configuration.namedVolumes { volume in
-            if case .named(let name) = volume.source {
-                generatedVolumes?.contains(name) != true
-            } else {
-                false
-            }
+    /// The volumes that hold it on its home, as `NAMESPACE/NAME`: named ones once for each mount, then those of other mounts.
+    package var volumes: [String] {
+        let excepted: [Volume.Source] = spec.mounts.compactMap {
+            if case .named(let name) = $0.source { .named(name) } else { nil }
         }
+        return configuration.namedVolumes { !excepted.contains($0.source) }
+            + Set(spec.mounts.filter(\.isRedirected).map { spec.title(ofVolume: $0.volume) }).sorted()
+    }
+
+    /// The same without those that mesh writes.
+    package var dataVolumes: [String] {
+        let generated: [String] = (generatedVolumes ?? []).map(spec.title(ofVolume:))
+        return volumes.filter { !generated.contains($0) }
     }
 }
 

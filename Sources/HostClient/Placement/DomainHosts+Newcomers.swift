@@ -1,5 +1,6 @@
 // Hosts that have just joined. Their nodes are connected when `mesh join` returns, and their first statuses follow later.
 
+import AgentLogic
 import HostSupport
 import Identity
 import Placement

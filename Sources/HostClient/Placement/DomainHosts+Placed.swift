@@ -18,23 +18,4 @@ extension DomainHosts {
         key?.certificate.contents.names.contains { $0.matches(name) } ?? (scope == .host)
     }
 
-    /// Copies of a workload's volumes, on hosts that are gone, too.
-    ///
-    /// - Parameter home: where it has run last; the first of several that may be equally old.
-    package func copies(of volumes: [String], home: String, _ list: PlacedList) throws(CommandError)
-        -> VolumeCopies
-    {
-        let former = list.formerStatuses
-        let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
-        let hosts = try all()
-        var seen: [String: Int] = [:]
-        if !former.isEmpty || hosts.contains(where: { !$0.isAlive }) {
-            for host in (try? NodeQuery.hosts(runner.paths)) ?? [] {
-                seen[host.name] = Int(host.lastSeen.seconds)
-            }
-        }
-        return VolumeCopies(
-            of: volumes, users: Set(users.map(\.workload)), on: hosts, former: former, seen: seen, home: home,
-            now: WallClock.now())
-    }
 }

@@ -1,5 +1,6 @@
 // Waiting until the hosts have followed an order, or until it is clear that they won't.
 
+import AgentLogic
 import HostSupport
 import Identity
 import Placement
@@ -16,6 +17,8 @@ extension DomainHosts {
     static let silentMilliseconds = 2_000
     /// The time that other hosts have to answer an order, before their answers count.
     private static let answerMilliseconds = 1_500
+    /// The time that a home has to examine a volume again, and to report the result.
+    private static let examinationMilliseconds = 5_000
 
     /// - Parameters:
     ///   - version: that of the order which was sent; nil for the one that holds now.
@@ -37,7 +40,9 @@ extension DomainHosts {
             }
             let duration = monotonicMilliseconds() - begin
             if scope == .host || duration > DomainHosts.answerMilliseconds,
-                let failure = try failure(of: name, progress, waitReason, view)
+                let failure = try failure(
+                    of: name, progress, waitReason, view,
+                    hasSettled: duration > DomainHosts.examinationMilliseconds)
             {
                 return failure
             }
@@ -94,8 +99,10 @@ extension DomainHosts {
         }
     }
 
+    /// - Parameter hasSettled: whether a volume's hold is likely to come from an examination for this order.
     private func failure(
-        of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer
+        of name: WorkloadName, _ progress: Progress, _ waitReason: WaitReason?, _ view: HostPlacer,
+        hasSettled: Bool
     ) throws(CommandError) -> Outcome? {
         let fix = scope == .host ? "see mesh ps, and its output" : "see mesh why \(name)"
         let answers = view.answers(to: name)
@@ -113,8 +120,9 @@ extension DomainHosts {
             if awaitsNewHost(answers) { return nil }
             reasons += unheard(answers).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
-            if scope == .domain,
-                let waiting = try PendingWorkload.withoutLease(self).first(where: { $0.workload == name })
+            if scope == .domain || hasSettled,
+                let waiting = try PendingWorkload.onHome(self).first(where: { $0.workload == name }),
+                hasSettled || !waiting.isHeld
             {
                 return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
             }

@@ -1,5 +1,6 @@
 // The hosts of a domain, as this one's runner knows them, and orders for them. A host alone is a domain of one.
 
+import AgentLogic
 import Glibc
 import HostSupport
 import Identity
@@ -10,10 +11,7 @@ import SystemIO
 import Workloads
 
 package struct DomainHosts {
-    package struct Host {
-        package let hostStatus: HostStatus
-        package let isAlive: Bool
-    }
+    package typealias Host = ViewedHost
 
     package let runner: RunnerClient
     package let scope: OrderScope
@@ -99,7 +97,7 @@ package struct DomainHosts {
     {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
-        order.subject = subject.continuingLease(of: last?.spec)
+        order.subject = subject.continuingLease(of: last?.spec, at: VolumeRecords.clock)
         // The order must be later than the last order and its fallback, whatever the hosts' clocks say.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         let host = ImageHost.ownName(runner.paths)
@@ -107,7 +105,7 @@ package struct DomainHosts {
         _ = try ask(.place(try encoded(order)))
         guard let fallback else { return }
         var next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
-        next.subject = fallback.continuingLease(of: order.spec)
+        next.subject = fallback.continuingLease(of: order.spec, at: VolumeRecords.clock)
         next.origin = host.map { PlacementOrder.Origin(host: $0, after: order) }
         _ = try ask(.placeFormer(try encoded(next)))
     }

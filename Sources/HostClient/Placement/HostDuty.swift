@@ -1,3 +1,4 @@
+import AgentLogic
 import HostSupport
 import Identity
 import Placement

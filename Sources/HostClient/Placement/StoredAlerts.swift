@@ -1,5 +1,6 @@
 // The alert settings and their status, as this host's runner keeps them, and a change of them by `mesh apply`.
 
+import AgentLogic
 import Glibc
 import HostSupport
 import Identity

@@ -1,6 +1,7 @@
 // A workload that the domain is to run but no host runs now, because its data is on a host that is gone, or because it must never
 // run twice. It stays listed until an operator decides.
 
+import AgentLogic
 import HostSupport
 import Identity
 import Placement
@@ -14,6 +15,8 @@ package struct PendingWorkload {
     package let reason: String
     /// The possible remedies, each with its command.
     package let advice: [String]
+    /// Whether a volume on its home isn't the data that it had.
+    package private(set) var isHeld = false
 
     package var text: String {
         Table.visible("\(workload) waits: \(reason)") + "\n"
@@ -48,13 +51,25 @@ package struct PendingWorkload {
             waiting.append(try PendingWorkload(work, known, list, hosts))
         }
         return try waiting
-            + withoutLease(hosts).filter {
+            + onHome(hosts).filter {
                 running.contains($0.workload) && (name ?? $0.workload) == $0.workload
             }
     }
 
+    /// Services that their home has taken, and doesn't start.
+    package static func onHome(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
+        var held: [PendingWorkload] = []
+        for work in try hosts.placed().works where work.isWanted {
+            guard let volume = try HeldVolume(among: work.volumes, home: work.home, hosts) else { continue }
+            held.append(PendingWorkload(work, reason: volume.reason, advice: volume.advice))
+            held[held.count - 1].isHeld = true
+        }
+        return try held
+            + withoutLease(hosts).filter { other in !held.contains { $0.workload == other.workload } }
+    }
+
     /// Services whose home answers, and keeps them stopped since too few voters do.
-    static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
+    private static func withoutLease(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
         let list = try hosts.placed()
         let works = list.works.filter { $0.isWanted && $0.placement.data.lease != nil }
         guard !works.isEmpty else { return [] }
@@ -104,13 +119,19 @@ package struct PendingWorkload {
         let gone = host == nil ? "is off" : "doesn't answer"
         let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
         let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
+        let fixed: Mount? = try hosts.order(of: work.workload)?.spec?.mounts.first(where: \.isFixed)
+        if let fixed {
+            reason = "\(fixed.wording) stays on \(work.home), which \(gone)"
+            advice = ["once \(work.home) is back, it goes on there"]
+            return
+        }
         guard !work.volumes.isEmpty else {
             reason = "it must never run twice, and was to run on \(work.home), which \(gone)"
             advice = ["if \(work.home) is permanently off, this starts it elsewhere: \(command)"]
             return
         }
         let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
-        let copies = try hosts.copies(of: group?.volumes ?? work.volumes, home: work.home, list)
+        let copies = try hosts.volumeView().copies(of: group?.volumes ?? work.volumes, home: work.home)
         let own = copies.all.first { $0.host == work.home }
         reason =
             "its data is on \(work.home), which \(gone)"

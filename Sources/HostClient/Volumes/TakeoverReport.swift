@@ -1,5 +1,6 @@
 // Whether a service with `takeover` would survive the loss of its home, in words.
 
+import AgentLogic
 import HostSupport
 import Placement
 import Workloads
@@ -48,9 +49,16 @@ package struct TakeoverReport {
         }) {
             text = "no takeover: no host besides \(group.home) has an operator's key for it"
             fix = "give one a key: mesh trust operator-key"
-        } else if let copy = try group.successor(all, hosts, list), let held = copy.held {
+        } else if let copy = try hosts.volumeView().successor(of: group), let held = copy.held {
             isReady = true
             text = "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.age) old now"
+        } else if let host = others.map(\.hostStatus).first(where: {
+            !$0.details.copies(of: group.volumes).isEmpty
+        }),
+            let obstacle = group.obstacle(on: host)
+        {
+            text = "no takeover now: \(host.host) has the copy, and can't start the service: \(obstacle)"
+            fix = "mend that there"
         } else {
             text = "no takeover now: no host that answers and takes work has the newest copy"
             fix = "see mesh volume list"

@@ -58,6 +58,7 @@ package struct VolumeRecords {
     /// The volume is gone, or has content that no order knows of.
     package func forget(_ volume: String) {
         unlink(paths.frozenMark(of: volume))
+        LineageRecords(paths: paths).forget(volume)
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }
 

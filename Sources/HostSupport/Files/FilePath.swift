@@ -1,3 +1,5 @@
+import Glibc
+
 /// Paths as text.
 package enum FilePath {
     package static func directory(of path: String) -> String {
@@ -9,4 +11,17 @@ package enum FilePath {
 extension [UInt8] {
     /// The bytes as a NUL-terminated C string, which needn't be UTF-8.
     package var terminated: [CChar] { map { CChar(truncatingIfNeeded: $0) } + [0] }
+}
+
+extension FilePath {
+    /// A whole path with its links followed, as far as it exists.
+    package static func resolved(_ path: String) -> String {
+        guard let real = realpath(path, nil) else {
+            guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return path }
+            let parent: String = resolved(String(path[..<slash]))
+            return (parent == "/" ? "" : parent) + path[slash...]
+        }
+        defer { free(real) }
+        return String(cString: real)
+    }
 }

@@ -1,5 +1,6 @@
 // A selection of the domain's events, for `mesh history` and the page.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

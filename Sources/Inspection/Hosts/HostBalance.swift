@@ -1,5 +1,6 @@
 // How the domain's work is spread over its living hosts, for `mesh hosts`.
 
+import AgentLogic
 import HostClient
 import Identity
 import Placement

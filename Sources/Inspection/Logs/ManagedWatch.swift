@@ -1,5 +1,6 @@
 // Whether `mesh logs -f` goes on while no log is written: a managed workload may be starting again, or moving to another host.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

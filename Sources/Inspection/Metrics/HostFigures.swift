@@ -1,6 +1,7 @@
 // The figures of this machine, of all that its runner keeps, and the troubles of the domain. A workload that ends again and again
 // has no instance most of the time, and is counted here.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

@@ -1,5 +1,6 @@
 // The managed workloads of all hosts, for `mesh ps` and the page.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity
@@ -20,7 +21,9 @@ package enum PsReport {
         }
         runner.keepAnswers()
         let domain = (try? DomainHosts(runner)) ?? nil
-        let waiting = domain.flatMap { try? PendingWorkload.all($0) } ?? []
+        let waiting: [PendingWorkload] =
+            ((try? PendingWorkload.onHome(DomainHosts(own: runner))) ?? [])
+            + (domain.flatMap { try? PendingWorkload.all($0) } ?? [])
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainView(knowing: hosts, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)

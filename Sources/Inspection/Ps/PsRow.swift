@@ -1,5 +1,6 @@
 // An instance in `mesh ps`, as reported by this host's runner or by another host's status.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

@@ -1,5 +1,6 @@
 // The rows of `mesh ps`: this host's instances, and the workloads that have none since they are stopped or wait.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Placement

@@ -1,5 +1,6 @@
 // The other hosts that a command asks, and what it says of those that it couldn't ask.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

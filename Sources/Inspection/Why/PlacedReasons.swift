@@ -1,5 +1,6 @@
 // Why a placed workload is where it is, for `mesh why`: what each host says to it.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

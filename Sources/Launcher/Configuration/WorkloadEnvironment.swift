@@ -16,6 +16,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         // The runner has set these variables for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
         unset(LeaseFile.variableName)
+        unset([Mount].variableName)
         keepProxiesOut()
     }
 

@@ -38,9 +38,11 @@ struct ImagePreparation {
         let declared = try declaredVolumes(beside: part?.first ?? changes)
         let volumes =
             declared + devices.volumes.filter { new in !declared.contains { $0.target == new.target } }
-        let own = stored.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }
+        let own = try stored.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }
             .filter { target in !volumes.contains { $0.target == target } }
-            .map { MountedVolume(source: .kept(changes.volume(at: $0)), target: $0, isReadOnly: false) }
+            .map { (target) throws(LaunchFailure) in
+                MountedVolume(source: try imageVolume(at: target, changes), target: target, isReadOnly: false)
+            }
         // A volume in another one comes after it.
         let all = (volumes + own).sorted { $0.target.utf8.count < $1.target.utf8.count }
         let tree = try ImageTree(image: paths.imageTree(stored), changes: changes.upper, volumes: all)
@@ -206,18 +208,13 @@ struct ImagePreparation {
                     volume.sharing.isEmpty
                     ? .memory(size)
                     : .kept(SharedMemory.place(volume.sharing, in: paths.instanceDirectory(instance)))
-            case .path(let path): source = .host(try hostPath(path))
-            case .named(let name):
-                let directory = paths.volumeDirectory(name, of: configuration.workload.namespace)
-                if !isDry {
-                    for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
-                        try Directories.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
-                        // The directory must be private, whoever made it: set-uid programs of images may lie there.
-                        chmod(parent, 0o700)
-                    }
+            case .path(let path):
+                if let mount = redirection(at: volume.target), mount.path != nil {
+                    source = try bind(mount)
+                } else {
+                    source = .host(try hostPath(path))
                 }
-                // Where a link leads, mesh's own directories may lie: it shows no more than a directory of the host's would.
-                source = Directories.isLink(directory) ? .host(try hostPath(directory)) : .kept(directory)
+            case .named(let name): source = try named(name)
             }
             mounted.append(
                 MountedVolume(
@@ -225,6 +222,61 @@ struct ImagePreparation {
                     isScratch: volume.scratch != nil))
         }
         return mounted
+    }
+
+    private func named(_ name: String) throws(LaunchFailure) -> MountedVolume.Source {
+        let directory = paths.volumeDirectory(name, of: configuration.workload.namespace)
+        if !isDry {
+            for parent in [paths.state + "/volumes", String(directory.dropLast(name.count + 1))] {
+                try Directories.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
+                // The directory must be private, whoever made it: set-uid programs of images may lie there.
+                chmod(parent, 0o700)
+            }
+        }
+        // Where a link leads, mesh's own directories may lie: it shows no more than a directory of the host's would.
+        return Directories.isLink(directory) ? .host(try hostPath(directory)) : .kept(directory)
+    }
+
+    /// The runner names the volumes that stand for binds, and for the volumes of images.
+    private func redirection(at target: String) -> Mount? {
+        Directories.environment([Mount].variableName).flatMap([Mount].init(variable:))?.first {
+            $0.isRedirected && $0.program == part?.name ?? "" && $0.target == target
+        }
+    }
+
+    private func imageVolume(at target: String, _ changes: ImageChanges) throws(LaunchFailure)
+        -> MountedVolume.Source
+    {
+        guard let mount = redirection(at: target), mount.source == .image else {
+            return .kept(changes.volume(at: target))
+        }
+        // The link serves a later version whose order has no such role.
+        if changes.isKept {
+            symlink(
+                paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
+                changes.volume(at: target))
+        }
+        return try named(mount.volume)
+    }
+
+    private func bind(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {
+        let directory = paths.volumeDirectory(mount.volume, of: configuration.workload.namespace)
+        guard Directories.exists(directory) else {
+            throw LaunchFailure(
+                "the data of \(mount.wording) isn't at \(directory)", fix: "see mesh volume list")
+        }
+        let root: String = try hostPath(directory)
+        var path: String = root
+        // A program that has the whole volume may have put a link in the place of a directory.
+        for part in mount.subpath.split(separator: "/") {
+            path = try hostPath("\(path)/\(part)")
+            guard path.isWithin(path: root) else {
+                throw LaunchFailure(
+                    "\(mount.wording) is a link that leads out of the volume \(mount.volume)",
+                    fix: "mount the directory that it leads to")
+            }
+        }
+        return Directories.isLink(directory) ? .host(path) : .kept(path)
     }
 
     /// A directory that isn't there is made, as docker does.

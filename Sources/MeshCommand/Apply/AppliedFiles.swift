@@ -28,6 +28,7 @@ struct AppliedFiles {
     /// Copies, backups and takeovers that miss some data; see `noteIgnoredSettings`.
     private(set) var gaps: [FileNote] = []
 
+    private(set) var mounts = AppliedMounts()
     private let trustDomain: String?
     private let searchPath: String
 
@@ -256,6 +257,15 @@ struct AppliedFiles {
         SharedVolumes.complete(&workloads, in: paths)
     }
 
+    /// Gives the mounts their roles. Those that images declare are known once the images are here.
+    mutating func assignRoles(_ paths: MeshPaths) throws(CommandError) {
+        mounts = try AppliedMounts(&workloads, paths)
+    }
+
+    var dataSettings: [WorkloadName: DataSettings] {
+        Dictionary(workloads.map { ($0.spec.workload, $0.spec.placement.data) }) { first, _ in first }
+    }
+
     /// Gives each spec the settings that have no effect. Those of a compose file stand in all its services.
     mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
         let found = IgnoredSettings.gaps(in: workloads, isInDomain: isInDomain, paths)
@@ -274,6 +284,7 @@ struct AppliedFiles {
     /// A line for each ignored setting.
     var warnings: [String] {
         ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
+            + mounts.warnings(dataSettings)
     }
 
     private static func realPath(_ path: String) throws(CommandError) -> String {

@@ -5,6 +5,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Images
+import Volumes
 import Workloads
 
 struct Apply: Command {
@@ -71,13 +72,16 @@ struct Apply: Command {
         }
         try applied.manifests?.prepare(in: paths, isDryRun: diff)
         try applied.takeImages(in: paths, pulls: !diff, isFresh: pull)
+        try applied.assignRoles(paths)
         applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         let workloads = try AppliedSites.complete(
             AppliedPlacement.complete(applied.workloads, on: host), options.directories.value)
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
         let deployment = try Deployment(
-            workloads, options.directories.value, trustDomain: trustDomain, isDryRun: diff,
+            workloads, options.directories.value, mounts: applied.mounts,
+            departed: applied.compose?.departed(in: paths) ?? [],
+            trustDomain: trustDomain, isDryRun: diff,
             hasPendingInvites: invitation != nil)
         // Before these services start, which may call the others at once.
         let linking = try applied.compose?.networks.tell(options.directories.value, isDryRun: diff) ?? []
@@ -97,7 +101,9 @@ struct Apply: Command {
             + (deployment.notes + linking + alertNotes).map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
             + HostLimits.notes(on: workloads.map(\.configuration))
-            + TakeoverReport.notes(on: workloads.map(\.spec), paths) + applied.warnings).map {
+            + TakeoverReport.notes(on: workloads.map(\.spec), paths)
+            + MovedBinds.lines(of: workloads.map(\.spec.workload), paths).map { "note: \($0)" }
+            + applied.warnings).map {
                 Table.visible($0) + "\n"
             }
             .joined() + answer.warning

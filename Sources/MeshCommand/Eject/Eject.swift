@@ -6,6 +6,7 @@
 //   services stop, and their volumes come to this host and are copied. If that fails, the copies of this run are removed, and the
 //   services go on in mesh. mesh's own volumes, images and orders stay in any case.
 
+import AgentLogic
 import Applications
 import ArgumentParser
 import Deployments
@@ -148,6 +149,10 @@ private struct Ejection {
         do {
             try stop()
             try gather()
+            for (volume, path, _) in project.binds {
+                if !isDry, let line = try OriginDirectory.put(volume, at: path, paths) { notes.append(line) }
+                tell("bind", volume.title, "put at \(path)")
+            }
             for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
             if !isDry { try engine.addPlaceholders(for: project.volumes) }
         } catch {
@@ -196,12 +201,14 @@ private struct Ejection {
 
     private mutating func gather() throws {
         guard let domain = project.domain, let own = ImageHost.ownName(paths) else { return }
-        for volume in project.volumes {
-            guard let former = volume.move else { continue }
+        for (title, move) in project.volumes.map({ ($0.title, $0.move) })
+            + project.binds.map({ ($0.volume.title, $0.move) })
+        {
+            guard let former = move else { continue }
             // The group's orders have changed since, and it may have moved here with another volume.
-            let group = try domain.group(withVolume: volume.title)
+            let group = try domain.group(withVolume: title)
             if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).carryOut() }
-            tell("move", volume.title, "moved here from \(former.home)")
+            tell("move", title, "moved here from \(former.home)")
         }
     }
 

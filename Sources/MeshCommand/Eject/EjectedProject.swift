@@ -1,5 +1,6 @@
 // All that mesh has of a compose project: its services, their images and their volumes, and the things that docker won't get.
 
+import AgentLogic
 import Applications
 import Deployments
 import Glibc
@@ -37,6 +38,8 @@ struct EjectedVolume {
 struct EjectedProject {
     let name: String
     private(set) var volumes: [EjectedVolume] = []
+    /// Binds whose data isn't at the path that docker will mount, with the group that has to come from another host first.
+    private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
     private(set) var images: [DockerImage] = []
     /// The workloads that aren't stopped, by the orders that hold for them.
     private(set) var running: [(hosts: DomainHosts, names: [WorkloadName])] = []
@@ -70,7 +73,10 @@ struct EjectedProject {
             let id = workload.configuration.workload
             let others = claims.filter { $0.assignments.keys.contains { $0.workload == id } }.map(\.host)
             for service in workload.services {
-                noteLosses(of: service, runningOn: others)
+                noteLosses(
+                    of: service, runningOn: others,
+                    besides: redirectedMounts(of: service, in: workload).map(\.target))
+                try addBinds(of: service, in: workload)
                 guard let image = addImage(of: service, in: id) else { continue }
                 try addUnnamedVolumes(of: service, in: workload, image, isElsewhere: !others.isEmpty)
             }
@@ -103,22 +109,63 @@ struct EjectedProject {
             title: title, directory: paths.volumeDirectory(meshName, of: plan.namespace), name: name,
             key: key,
             unnamed: unnamed)
-        let own = ImageHost.ownName(paths) ?? ""
-        if let domain, let group = groups.first(where: { $0.volumes.contains(title) && $0.home != own }) {
-            guard !isLocal else { return notes.append("\(title) stays on \(group.home)") }
-            _ = try GroupMove(group, to: own, domain)
-            let hostStatus = try HostDuty.hostStatus(of: own, domain)
-            guard group.candidates(among: try domain.all()).contains(own) else {
-                throw CommandError(
-                    "\(title) is on \(group.home), and this host can't have it: "
-                        + (try VolumeMove.objection(hostStatus, group, domain)),
-                    fix: "type this on \(group.home), or on each of the two with --local")
-            }
+        if let group = distantGroup(of: title) {
+            guard try mayGather(title, group) else { return }
             volume.move = group
         } else if FileStatus(volume.directory) == nil {
             return notes.append("this host has no data of \(title), so docker gets none")
         }
         volumes.append(volume)
+    }
+
+    private func distantGroup(of title: String) -> VolumeGroup? {
+        groups.first { $0.volumes.contains(title) && $0.home != ImageHost.ownName(paths) }
+    }
+
+    /// False where the volume is to stay on its home.
+    private mutating func mayGather(_ title: String, _ group: VolumeGroup) throws -> Bool {
+        guard let domain, !isLocal else {
+            notes.append("\(title) stays on \(group.home)")
+            return false
+        }
+        let own = ImageHost.ownName(paths) ?? ""
+        _ = try GroupMove(group, to: own, domain)
+        let hostStatus = try HostDuty.hostStatus(of: own, domain)
+        guard group.candidates(among: try domain.all()).contains(own) else {
+            throw CommandError(
+                "\(title) is on \(group.home), and this host can't have it: "
+                    + (try VolumeMove.objection(hostStatus, group, domain)),
+                fix: "type this on \(group.home), or on each of the two with --local")
+        }
+        return true
+    }
+
+    /// The standing order's mounts of a service whose data has a volume.
+    private func redirectedMounts(of service: ComposeWorkload, in workload: ComposeWorkload) -> [Mount] {
+        let name: WorkloadName = workload.configuration.workload
+        let program: String =
+            service.configuration.workload == name ? "" : service.configuration.workload.name
+        return StoredOrders.spec(of: name, in: paths)?.mounts.filter {
+            $0.isRedirected && $0.program == program
+        } ?? []
+    }
+
+    private mutating func addBinds(of service: ComposeWorkload, in workload: ComposeWorkload) throws {
+        for mount in redirectedMounts(of: service, in: workload) where mount.path != nil {
+            let volume = ManagedVolume("\(plan.namespace)/\(mount.volume)", in: paths)
+            guard
+                case .path(let path)? = service.configuration.image.volumes.first(where: {
+                    $0.target == mount.target
+                })?.source,
+                path.hasSuffix(mount.subpath), !binds.contains(where: { $0.volume.title == volume.title })
+            else { continue }
+            let group: VolumeGroup? = distantGroup(of: volume.title)
+            guard
+                try group.map({ try mayGather(volume.title, $0) })
+                    ?? (FileStatus(volume.directory, followsLink: false)?.isLink == false)
+            else { continue }
+            binds.append((volume, String(path.dropLast(mount.subpath.count)), group))
+        }
     }
 
     private mutating func addUnnamedVolumes(
@@ -145,6 +192,10 @@ struct EjectedProject {
             }
             guard !service.sharesVolumes, !mounts.contains(where: { $0.target == target }) else {
                 try add(meshName, as: "\(name)_\(meshName)", unnamed: mount(1))
+                continue
+            }
+            if let named = redirectedMounts(of: service, in: workload).first(where: { $0.target == target }) {
+                try add(named.volume, as: "\(name)_\(meshName)", unnamed: mount(1))
                 continue
             }
             // Each instance has its own, among the changes to its image.
@@ -182,7 +233,9 @@ struct EjectedProject {
 
     // MARK: Notes
 
-    private mutating func noteLosses(of service: ComposeWorkload, runningOn others: [String]) {
+    private mutating func noteLosses(
+        of service: ComposeWorkload, runningOn others: [String], besides moved: [String]
+    ) {
         let keys = plan.project.root["services"]?[service.service]?["x-mesh"]?.entries.map(\.key) ?? []
         if !keys.isEmpty {
             notes.append("docker ignores the x-mesh of \(service.service): \(keys.joined(separator: ", "))")
@@ -191,7 +244,10 @@ struct EjectedProject {
             notes.append("the keys of \(service.service) stay in mesh's state, where docker can't read them")
         }
         for path in service.hostPaths.map(\.path) {
-            if !others.isEmpty {
+            let isMoved: Bool = service.configuration.image.volumes.contains {
+                $0.source == .path(path) && moved.contains($0.target)
+            }
+            if !others.isEmpty, !isMoved {
                 notes.append("\(path) of \(others.joined(separator: ", ")) is no volume, and isn't copied")
             } else if geteuid() != 0, EjectedProject.hasSubordinateOwners(path) {
                 notes.append(

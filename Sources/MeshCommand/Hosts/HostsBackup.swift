@@ -28,11 +28,12 @@ struct HostsBackup: Command {
     @OptionGroup var options: ReportOptions
 
     /// Paths left out of the state directory. Other users back their own directories up, and the workloads by which a host takes
-    /// part in its domain are made again, since they name directories of the machine.
+    /// part in its domain are made again, since they name directories of the machine. A restored volume is compared
+    /// with its copies without a lineage record.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
-        "./orders/host/*+mesh+images-*", "./replaced", "./volumes/.snapshots/backup-*",
+        "./orders/host/*+mesh+images-*", "./replaced", "./lineage", "./volumes/.snapshots/backup-*",
     ]
 
     func answer() throws -> CommandOutput {

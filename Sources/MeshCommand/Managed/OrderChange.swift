@@ -140,9 +140,7 @@ enum OrderChange {
                 try hosts.order(of: name.portRelay, former: true)?.subject ?? .remove(name.portRelay))
         }
         // A workload that must never run twice is rolled back on its current home.
-        (spec.placement.home, spec.placement.data.epoch) = (
-            current.placement.home, current.placement.data.epoch
-        )
+        spec.continueHome(of: current)
         try hosts.send(.run(spec, isStopped: false, turn: turn))
         return true
     }

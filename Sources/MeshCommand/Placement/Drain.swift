@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import Glibc
 import HostClient
@@ -21,7 +22,7 @@ struct Drain: Command {
             printed. One without such a copy waits until you name it: --accept-age 30m shop/db with an older copy, \
             --empty shop/db with none. Its old host keeps its data.
 
-            Exit codes: 0 nothing runs there any more, and no service has its named volumes there; 1 something stays, and \
+            Exit codes: 0 nothing runs there any more, and no service has its data there; 1 something stays, and \
             goes on running there.
             """)
 
@@ -131,7 +132,7 @@ struct Drain: Command {
         let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
-            (spec.typed.map { UnnamedMount.all(of: $0, spec.images, paths) } ?? []).map { mount in
+            (spec.typed.map { UnnamedMount.all(of: $0, spec, paths) } ?? []).map { mount in
                 let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
                 return
                     "warning: \(spec.workload) has left without \(mount.wording), which stays on \(host)\(rest)"

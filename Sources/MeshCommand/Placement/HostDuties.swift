@@ -1,5 +1,6 @@
 // Commands that set a host's duty and labels: `mesh hosts cordon`, `mesh hosts uncordon` and `mesh hosts label`.
 
+import AgentLogic
 import ArgumentParser
 import Glibc
 import HostClient

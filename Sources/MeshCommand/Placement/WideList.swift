@@ -1,5 +1,6 @@
 // `mesh ps --wide`: what all hosts of the domain run, from any of them.
 
+import AgentLogic
 import Deployments
 import HostClient
 import HostSupport

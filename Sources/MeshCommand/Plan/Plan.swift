@@ -35,6 +35,7 @@ struct Plan: Command {
     func answer() throws -> CommandOutput {
         var applied = try AppliedFiles(
             files, trustDomain: domain.trustDomain, options: compose, directories: options.directories.paths)
+        try applied.assignRoles(options.directories.paths)
         applied.noteIgnoredSettings(
             isInDomain: DomainHosts.couldTakePart(options.directories.paths), options.directories.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
@@ -96,6 +97,7 @@ enum PlanReport {
         }
         if !notes.isEmpty { parts.append(notes.map { Table.visible($0) + "\n" }.joined()) }
         if !applied.workloads.isEmpty { parts.append(workloads(applied)) }
+        if !applied.mounts.all.isEmpty { parts.append(applied.mounts.table(applied.dataSettings)) }
         if let shared = applied.compose?.networks.report, !shared.isEmpty { parts.append(shared) }
         if let caddyfile = applied.compose?.plan.caddyfile, !caddyfile.isEmpty {
             parts.append(
@@ -212,6 +214,7 @@ enum PlanReport {
                         "publish": .list(workload.configuration.publish.map { .text($0.spelling) }),
                     ])
                 }),
+            "mounts": applied.mounts.json(applied.dataSettings),
             "caddyfile": .text(
                 (applied.compose?.plan.caddyfile ?? "") + (applied.manifests?.plan.caddyfile ?? "")),
         ])

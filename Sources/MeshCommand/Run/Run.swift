@@ -68,6 +68,7 @@ struct Run: ParsableCommand {
         // Directories that were named by options are the launch's, too.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
+        if let variable = Run.binds(of: configuration, paths).variable { putenv(strdup(variable)) }
         chdir(directory)
         let arguments = ([launcher, "--config", file, "--join"] + (words.isEmpty ? [] : ["--"] + words)).map {
             strdup($0)
@@ -75,6 +76,21 @@ struct Run: ParsableCommand {
         execv(launcher, arguments + [nil])
         throw CommandError(
             "\(launcher) can't be executed: \(errorText(errno))", fix: "check its permissions", exitCode: 126)
+    }
+
+    /// The service's binds whose data is on this host, which needn't be at their paths.
+    private static func binds(of configuration: WorkloadConfiguration, _ paths: MeshPaths) -> [Mount] {
+        guard let spec = StoredOrders.spec(of: configuration.workload, in: paths) else { return [] }
+        return configuration.image.volumes.compactMap { volume in
+            guard case .path(let path) = volume.source else { return nil }
+            let found: [Mount] = spec.mounts.filter { mount in
+                mount.isRedirected && mount.path != nil && mount.target == volume.target
+                    && FileStatus(paths.volumeDirectory(mount.volume, of: spec.workload.namespace)) != nil
+            }
+            var mount: Mount? = found.first { $0.path == path } ?? found.first
+            mount?.program = ""
+            return mount
+        }
     }
 
     /// Returns only where it is to run here.

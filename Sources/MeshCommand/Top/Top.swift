@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import Glibc
 import HostClient

@@ -1,6 +1,7 @@
 // Orders and policies are valid only while their signing keys are. Before such a key ends they are signed again, so that hosts
 // still follow them after a restart. Running workloads aren't affected.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

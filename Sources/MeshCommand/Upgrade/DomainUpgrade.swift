@@ -1,6 +1,7 @@
 // Leads the hosts through an upgrade, one at a time. This host goes first, so that a bad release reaches no other.
 
 import Agent
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

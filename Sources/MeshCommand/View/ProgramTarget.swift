@@ -1,5 +1,6 @@
 // The other host on which `mesh exec` or `mesh run` starts its program.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Identity

@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import Glibc
 import HostClient
@@ -80,7 +81,10 @@ struct VolumeBackup: Command {
             ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
             .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
         let run = try UserNamespaceRun.run(
-            ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs"] + packing
+            [
+                "tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs",
+                "--xattrs-exclude=user.mesh.volume",
+            ] + packing
                 + ["--force-local", "--file", draft, "--directory", moment.directory, "--"] + moment.members)
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)

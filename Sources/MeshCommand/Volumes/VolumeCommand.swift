@@ -9,6 +9,7 @@ struct VolumeCommand: ParsableCommand {
         abstract: "See, copy, move, back up and restore the volumes of workloads of images.",
         subcommands: [
             VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeRestore.self,
+            VolumeAccept.self,
             VolumeRemove.self,
         ])
 }

@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import HostClient
 import HostSupport

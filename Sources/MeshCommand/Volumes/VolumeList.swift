@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import HostClient
 import HostSupport
@@ -24,6 +25,8 @@ struct VolumeList: Command {
         var bytes: Int?
         /// Nil on another host.
         var directory: String?
+        /// The user's directory that it stands for, on its host.
+        var location: String?
     }
 
     func answer() throws -> CommandOutput {
@@ -44,7 +47,7 @@ struct VolumeList: Command {
                 Row(volume: $0, host: status.host, users: [])
             }
         }
-        let rows = try rows(groups, held.map(\.record).filter(\.isCopy), own: own) + aside
+        let rows = try rows(groups, hosts, held.map(\.record).filter(\.isCopy), own: own) + aside
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
         var table = Table(["VOLUME", ">SIZE", "USED BY"] + (isWide ? ["HOST", "COPIES"] : []))
         var here = [JSON]()
@@ -65,7 +68,10 @@ struct VolumeList: Command {
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
                 ]
                     + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : []))
-            for note in [trouble, record?.takeover?.wording(on: row.host) ?? "", takeover?.line ?? ""]
+            for note in [
+                row.location.map { "is the directory \($0)" } ?? "", trouble,
+                record?.takeover?.wording(on: row.host) ?? "", takeover?.line ?? "",
+            ]
             where !note.isEmpty {
                 notes += Table.visible("\(row.volume): \(note)") + "\n"
             }
@@ -77,26 +83,37 @@ struct VolumeList: Command {
             return CommandOutput(text: "\(facts)\n", warning: warning)
         }
         return CommandOutput(
-            text: rows.isEmpty ? "No volume is stored here.\n" : table.text + notes, warning: warning)
+            text: rows.isEmpty
+                ? "No volume is stored here.\n"
+                : table.text + notes
+                    + MovedBinds.lines(of: nil, paths).map { Table.visible($0) + "\n" }.joined(),
+            warning: warning)
     }
 
-    private func rows(_ groups: [VolumeGroup], _ copies: [VolumeRecord], own: String) throws -> [Row] {
+    private func rows(
+        _ groups: [VolumeGroup], _ hosts: [DomainHosts.Host], _ copies: [VolumeRecord], own: String
+    ) throws -> [Row] {
         let paths = options.directories.paths
         let kept = try RunnerClient(paths)?.list() ?? []
         var rows = ManagedVolume.all(in: paths).map { volume in
-            let run = try? UserNamespaceRun.run(["du", "-sbD", "--", volume.directory])
+            let run = try? UserNamespaceRun.run(["timeout", "10", "du", "-sbD", "--", volume.directory])
             return Row(
                 volume: volume.title, host: own,
                 users: volume.users(kept, in: paths).map(\.workload.description),
                 bytes: run.flatMap { Int(String(decoding: $0.output.prefix { $0 != 9 }, as: UTF8.self)) },
-                directory: volume.directory)
+                directory: volume.directory, location: volume.linkTarget)
         }
         for group in groups where group.home != own {
             for volume in group.volumes {
                 let users = group.members.filter { $0.spec.volumes.contains(volume) }.map(
                     \.spec.workload.description)
                 let bytes = copies.first { $0.volumes == [volume] }.map { Int($0.bytes) }
-                rows.append(Row(volume: volume, host: group.home, users: users, bytes: bytes))
+                let location: String? = hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details
+                    .lineages?[volume]?.location
+                rows.append(
+                    Row(
+                        volume: volume, host: group.home, users: users, bytes: bytes,
+                        location: location?.isEmpty == false ? location : nil))
             }
         }
         // Copies of a service that was removed.
@@ -127,7 +144,7 @@ struct VolumeList: Command {
             "used_by": .list(row.users.map { .text($0) }), "folder": row.directory.map { .text($0) } ?? .null,
             "host": row.host.isEmpty ? .null : .text(row.host), "copies": .list(list),
             "trouble": trouble.isEmpty ? .null : .text(trouble), "takeover": takeover?.json ?? .null,
-            "last_takeover": last?.json ?? .null,
+            "last_takeover": last?.json ?? .null, "location": row.location.map { .text($0) } ?? .null,
         ])
     }
 }

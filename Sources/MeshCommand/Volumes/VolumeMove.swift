@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import HostClient
 import HostSupport
@@ -10,7 +11,8 @@ struct VolumeMove: Command {
         commandName: "move", abstract: "Move a volume to another host, with its service.",
         discussion: """
             The service runs while its data is copied, and stops for the last changes. Its other volumes go with it, and so \
-            do services that share them. Exit codes: 0 it runs there; 1 failed.
+            do services that share them. On the host where a bind began, its data takes the place of the directory there, which \
+            is renamed. Exit codes: 0 it runs there; 1 failed.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
@@ -28,7 +30,10 @@ struct VolumeMove: Command {
                     "\(host) can't have \(group.title): \(try VolumeMove.objection(hostStatus, group, hosts))",
                     fix: "name another host")
             }
-            outcome = try GroupMove(group, to: host, hosts).carryOut()
+            outcome = try GroupMove(group, to: host, hosts).carryOut(
+                returns: GroupMove.isReturn(of: group, to: hostStatus))
+        } else if hosts.scope == .domain, GroupMove.isReturn(of: group, to: hostStatus) {
+            outcome = try GroupMove(group, to: host, hosts).returnInPlace()
         }
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }),
@@ -43,7 +48,7 @@ struct VolumeMove: Command {
         -> String
     {
         if try !HostDuty.isAlive(hostStatus.host, hosts) { return "it doesn't answer" }
-        if !hostStatus.details.copiesVolumes { return "its release of mesh doesn't move volumes" }
+        if !group.isUnderstood(by: hostStatus) { return "its release of mesh doesn't move volumes" }
         return group.fits(hostStatus)
             ? "it is \(hostStatus.duty.rawValue)" : "the service's hosts: leaves it out"
     }

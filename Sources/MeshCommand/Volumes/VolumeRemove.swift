@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import HostClient
 import HostSupport
@@ -39,6 +40,7 @@ struct VolumeRemove: Command {
                 ).text
         }
         for volume in volumes {
+            let target: String? = volume.name.hasPrefix("bind-") ? volume.linkTarget : nil
             let run = try UserNamespaceRun.removeTrees([volume.directory])
             guard run.hasSucceeded else {
                 throw CommandError(
@@ -47,7 +49,8 @@ struct VolumeRemove: Command {
             }
             records.forget(volume.title)
             answer.warning += try removeCopies(of: volume.title)
-            answer.text += VolumeOutcome(volume, "is removed").answer(json: options.json).text
+            let outcome: String = target.map { "is removed, and \($0) stays as it is" } ?? "is removed"
+            answer.text += VolumeOutcome(volume, outcome).answer(json: options.json).text
         }
         return answer
     }

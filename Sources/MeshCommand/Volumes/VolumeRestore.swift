@@ -4,10 +4,10 @@
 //
 //   The archive is unpacked beside the volume, in a directory that nobody else may enter, by a program that can write nowhere
 //   else and makes no devices (`UserNamespaceRun.unpack`). Only a single directory or file is taken, never a link. It takes the
-//   volume's place in one step, once it is on the disk. So the volume is always whole, the old one or the new one.
+//   volume's place once it is on the disk, and the former volume is set aside.
 
+import AgentLogic
 import ArgumentParser
-import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -22,9 +22,8 @@ struct VolumeRestore: Command {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore a volume from a backup.",
         discussion: """
-            Replaces the volume's content. If the volume is new, the next workload with a volume of this name gets it. Without \
-            a file, this host's copy of another host's volume becomes the volume.
-
+            Replaces the volume's content, and keeps the former one aside. If the volume is new, the next workload with a volume of \
+            this name gets it. Without a file, the newest copy becomes the volume. The service goes on where its restored data is.
             Exit codes: 0 it is filled; 1 failed, and nothing was changed.
             """)
 
@@ -37,7 +36,7 @@ struct VolumeRestore: Command {
     var backup = false
     @OptionGroup var options: ReportOptions
 
-    /// The name of the archive's top entry doesn't matter: its files become the volume's.
+    /// The archive's top is the volume. Only a single entry without `./` stands for it, as in mesh's own archives, whatever its name.
     private static let script = """
         set -e
         umask 022
@@ -46,13 +45,14 @@ struct VolumeRestore: Command {
         rm -rf -- "$2" "$3"
         mkdir -- "$2"
         tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='user.*' \
-            --xattrs-include=security.capability --force-local --file "$1" --directory "$2"
+            --xattrs-include=security.capability --xattrs-exclude=user.mesh.volume --force-local --file "$1" --directory "$2"
         name=$(ls -A -- "$2")
-        case $name in
-            "") echo "it is empty" >&2; exit 1 ;;
-            *"
-        "*) echo "it has more than one directory" >&2; exit 1 ;;
-        esac
+        [ -n "$name" ] || { echo "it is empty" >&2; exit 1; }
+        first=$(tar --list --force-local --file "$1" | head -n 1)
+        if [ "$first" = ./ ] || [ "$(ls -Aq -- "$2" | wc -l)" != 1 ]; then
+            mv -T -- "$2" "$3"
+            exec sync -f "$3"
+        fi
         if [ -L "$2/$name" ]; then echo "it holds a link in place of a directory" >&2; exit 1; fi
         if ! [ -d "$2/$name" ] && ! [ -f "$2/$name" ]; then echo "it holds no directory" >&2; exit 1; fi
         mv -T -- "$2/$name" "$3"
@@ -67,29 +67,31 @@ struct VolumeRestore: Command {
         else {
             throw CommandError("\"\(volume)\" is no volume's name", fix: "write NAMESPACE/NAME", exitCode: 64)
         }
-        let volume = ManagedVolume(
-            namespace: parts[0], name: parts[1], directory: paths.volumeDirectory(parts[1], of: parts[0]))
+        let volume = ManagedVolume(self.volume, in: paths)
+        let living = try VolumeRecovery.living(volume.title, paths)
+        if let (group, hosts) = living, file == nil, !backup {
+            let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
+            return answer(
+                group.volumes.map { ManagedVolume($0, in: paths) },
+                "is as it was on \(record.source) \(record.age) ago, and \(host) is its home")
+        }
         try volume.refuseRunning(options.directories.value)
+        if let (group, hosts) = living { try VolumeRecovery.refuseRunning(group, hosts) }
+        var answer: CommandOutput
+        var lines: [String] = []
         if backup {
             let (volumes, age) = try BackupRestore.restore(volume, from: file, options.directories.value)
-            var answer = answer(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
-            let next = try BackupRestore.resume(volume, paths)
-            if !next.isEmpty { answer.warning += Table.visible("mesh: \(next)") + "\n" }
-            return answer
+            answer = self.answer(volumes, "is as it was backed up \(Amount.duration(seconds: age)) ago")
+        } else if let file {
+            try restore(volume, from: file, paths)
+            answer = self.answer([volume], "is as \(file) has it")
+        } else {
+            answer = try useCopy(volume, paths)
         }
-        guard let file else { return try useCopy(volume, paths) }
-        guard FileStatus(file) != nil else {
-            throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
-        }
-        try volume.refuseMounted()
-        if let link = FileStatus(volume.directory, followsLink: false), link.isLink {
-            throw CommandError(
-                "\(volume.directory) is a link, and what it leads to stays as it is",
-                fix: "remove the link first, or unpack \(file) there")
-        }
-        try restore(volume, from: file, paths)
-        VolumeRecords(paths: paths).forget(volume.title)
-        return VolumeOutcome(volume, "is as \(file) has it").answer(json: options.json)
+        lines += try VolumeRecovery.afterRestore(of: volume.title, paths)
+        if backup { lines.append(try BackupRestore.resume(volume, paths)) }
+        answer.warning += lines.filter { !$0.isEmpty }.map { Table.visible("mesh: \($0)") + "\n" }.joined()
+        return answer
     }
 
     private func useCopy(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
@@ -109,8 +111,19 @@ struct VolumeRestore: Command {
             text: volumes.map { VolumeOutcome($0, outcome).answer(json: options.json).text }.joined())
     }
 
-    private func restore(_ volume: ManagedVolume, from file: String, _ paths: MeshPaths) throws(CommandError)
-    {
+    private func restore(_ volume: ManagedVolume, from file: String, _ paths: MeshPaths) throws {
+        guard FileStatus(file) != nil else {
+            throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
+        }
+        try volume.refuseMounted()
+        // The link of a bind is mesh's own.
+        if volume.linkTarget != nil,
+            LineageRecords(paths: paths).record(of: volume.title)?.location.isEmpty != false
+        {
+            throw CommandError(
+                "\(volume.directory) is a link, and what it leads to stays as it is",
+                fix: "remove the link first, or unpack \(file) there")
+        }
         let home = FilePath.directory(of: volume.directory)
         try PrivateDirectory.make(home, in: paths)
         let lock = open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -129,24 +142,6 @@ struct VolumeRestore: Command {
                 "\(file) can't be restored: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "name a file of mesh volume backup")
         }
-        guard VolumeRestore.exchange(whole, volume.directory), Durable.syncName(volume.directory) else {
-            throw WriteFailure.unwritable(volume.directory)
-        }
-        // Remove the volume's former content.
-        _ = try? UserNamespaceRun.removeTrees([whole])
-    }
-
-    /// - Returns: false with errno where all is as it was.
-    private static func exchange(_ new: String, _ location: String) -> Bool {
-        guard FileStatus(location, followsLink: false) != nil else { return rename(new, location) == 0 }
-        if mesh_exchange(new, location) == 0 { return true }
-        // Fallback for a file system without atomic exchange.
-        let old = new + ".old"
-        guard errno == EINVAL, rename(location, old) == 0 else { return false }
-        if rename(new, location) == 0 { return rename(old, new) == 0 }
-        let code = errno
-        rename(old, location)
-        errno = code
-        return false
+        try volume.replace(by: whole, paths)
     }
 }

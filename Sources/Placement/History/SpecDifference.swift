@@ -35,6 +35,9 @@ package struct SpecDifference: Hashable, Sendable {
         names = keys.map(\.name)
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }
         if old.networks.filter(\.isNamed) != spec.networks.filter(\.isNamed) { names.append("networks") }
+        if old.mounts.map(\.role) != spec.mounts.map(\.role), names.isEmpty {
+            names.append("the roles of its mounts")
+        }
         if old.labels != spec.labels { names.append("labels") }
         if old.ignoredSettings != spec.ignoredSettings { names.append("its warnings") }
         if old.stopTimeout != spec.stopTimeout { names.append("its stop timeout") }

@@ -54,6 +54,7 @@ struct VolumeUses {
         let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
+        if facts.details.machine == 0 { facts.details.machine = machine(paths) }
         facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsDirectory).filter {
             !$0.contains(".")
         }
@@ -65,6 +66,28 @@ struct VolumeUses {
         where facts.details.record(of: volume) == nil && access(paths.frozenMark(of: volume), F_OK) == 0 {
             facts.volumes.remove(volume)
         }
+    }
+
+    static func lineages(_ paths: MeshPaths) -> [String: LineageRecord] {
+        var records: [String: LineageRecord] = [:]
+        for namespace in FileBytes.names(in: paths.lineageDirectory) {
+            // Drafts begin with a dot.
+            for name in FileBytes.names(in: "\(paths.lineageDirectory)/\(namespace)")
+            where !name.hasPrefix(".") {
+                records["\(namespace)/\(name)"] = FileBytes.read(
+                    "\(paths.lineageDirectory)/\(namespace)/\(name)"
+                )
+                .flatMap { try? LineageRecord(try CBOR(canonical: $0)) }
+            }
+        }
+        return records
+    }
+
+    /// Draws the machine's number at the first call. 0 where it can't be stored.
+    private static func machine(_ paths: MeshPaths) -> UInt64 {
+        if let known = FileBytes.text(paths.machineFile).flatMap({ UInt64($0) }) { return known }
+        let drawn = UInt64.random(in: 1 ... .max)
+        return (try? FileBytes.replace(paths.machineFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
 
     /// A value that changes when a volume has come or gone, or was filled again.

@@ -20,6 +20,8 @@ struct Leases {
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
     /// Whether orders have changed since the leases were tended.
     var isOutdated = false
+    /// Volumes that wait here. Their home takes no part in their leases, so that another host takes over.
+    var heldVolumes: Set<String> = []
     /// When to try again after a record couldn't be written.
     private var savesAt = MonotonicTime(nanoseconds: 0)
     private var outbox: [CBOR] = []
@@ -51,6 +53,7 @@ struct Leases {
             while let member = rest.popLast() {
                 guard needed[member.workload, default: []].insert(name).inserted else { continue }
                 rest += works.values.filter { $0.volumes.contains(where: member.volumes.contains) }
+                if member.home == host, !heldVolumes.isDisjoint(with: member.volumes) { all[name] = nil }
             }
         }
     }

@@ -37,6 +37,7 @@ extension Placing {
         store?.nextCheckAt = now + Limits.obstacleDuration
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
+        noteLineages()
         for spec in orders.values.compactMap(\.order.spec) {
             facts.obstacles[spec.workload] = obstacle(to: spec)
         }
@@ -65,8 +66,8 @@ extension Placing {
             return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
         guard !spec.isOutline else { return "it has no key to its secrets yet" }
-        if let obstacle = obstacle(ofUntied: spec) { return obstacle }
-        for path in spec.paths {
+        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) { return obstacle }
+        for path in spec.paths where spec.needs(path: path) {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
             } else if access(path.hasPrefix("/") ? path : "\(spec.directory)/\(path)", F_OK) != 0 {

@@ -18,7 +18,7 @@ extension Runner {
             for entry in supervisor.kept.values {
                 guard case .running(let process, _) = entry.phase else { continue }
                 noteBegin(process)
-                confirmBegin(process, at: now)
+                if confirmBegin(process, at: now) { noteVolumes(of: entry, .use) }
             }
             keepGateway(at: now)
             tendLeases(at: now)
@@ -31,9 +31,10 @@ extension Runner {
                 own.meetNeeds(by: placing)
                 tellStore(placing, at: now)
             }
-            supervisor.held = own.placer.held.union(placing?.placer.held ?? []).union(
-                slotsWithoutLease(at: now))
-            let orders = supervisor.orders(at: MonotonicTime.current())
+            let moment = MonotonicTime.current()
+            supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
+            supervisor.held.formUnion(slotsWithoutVolumes(at: moment) + slotsWithoutLease(at: now))
+            let orders = supervisor.orders(at: moment)
             carryOut(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
@@ -45,6 +46,9 @@ extension Runner {
         placing.changed = []
         if !changed.isEmpty { gateway.isOutdated = true }
         for name in changed { takeOver(name, placing, at: now) }
+        for name in changed where placing.placer.specs[name]?.isRemoved == true {
+            removed[name] = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
+        }
         if placing.scope == .domain {
             noteMissingImages(of: changed, placing)
             for name in changed { placing.noteVolumes(of: name, supervisor) }
@@ -91,15 +95,17 @@ extension Runner {
     }
 
     /// A launcher outlives its program, by seconds on a busy host. That time mustn't count as a good start.
-    private func confirmBegin(_ process: pid_t, at now: MonotonicTime) {
+    ///
+    /// - Returns: true once, when the program has lasted.
+    private func confirmBegin(_ process: pid_t, at now: MonotonicTime) -> Bool {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
-        else { return }
+        else { return false }
         if PreparationRun.hasEnded(below: process), instances.configuration(of: process)?.isGateway != true {
             supervisor.begun[process] = now
-        } else {
-            supervisor.lasting.insert(process)
+            return false
         }
+        return supervisor.lasting.insert(process).inserted
     }
 
     // MARK: Starts
@@ -152,6 +158,9 @@ extension Runner {
                 log("\(entry.slot) has changed, which isn't on the disk: \(error)")
             }
             carryOut(supervisor.update(entry.slot, to: spec, by: placement, at: now))
+            if entry.isRunning, entry.spec.volumes != spec.volumes {
+                noteVolumes(of: supervisor.kept[entry.slot], .use)
+            }
             if !follows { carryOut(supervisor.restart(entry.slot, at: now)) }
             schedule(spec)
         }

@@ -6,6 +6,7 @@
 //   with an operator's key signs the order again without them. A workload that runs on the volume's home is tied to it by the
 //   same order. Any other one fails `mesh check` until it gets there, by its next start or by `mesh apply`.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

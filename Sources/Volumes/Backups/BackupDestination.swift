@@ -1,5 +1,6 @@
 // This host's knowledge of the destination of a service's backups: whether it has had a repository, and which services share it.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Placement

@@ -5,6 +5,7 @@
 //   `mesh apply` makes it, prints it, and keeps it in a file. The order carries only its id, a hash. Each host that may run
 //   the service fetches the key from one that has it, over a `HostLink`, whose certificates say who may.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

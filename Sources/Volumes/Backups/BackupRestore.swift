@@ -1,5 +1,6 @@
 // `mesh volume restore --backup`: all volumes of the newest backup, from one moment. Volumes that lie here are kept aside.
 
+import AgentLogic
 import ConfigFiles
 import Glibc
 import HostClient
@@ -46,7 +47,7 @@ package enum BackupRestore {
         try DiskSpace.sync(store.directory)
         // Later backups reuse the typed key.
         try typed?.keep(for: volumes.map(\.title), paths)
-        for volume in volumes { try volume.take(from: tree, paths) }
+        for volume in volumes { try volume.replace(by: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallClock.now() - backup.seconds))
     }
 

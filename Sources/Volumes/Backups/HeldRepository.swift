@@ -1,6 +1,7 @@
 // `to: host:NAME`, on that host: a repository of restic that it keeps for another host's service. It needs no key, and its
 // directory is an ordinary repository.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

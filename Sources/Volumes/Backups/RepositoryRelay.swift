@@ -3,6 +3,7 @@
 // A random token in the path keeps other users out. The relay is a child process, and ends at the first failure: restic
 // would try again for minutes, and never tell the reason.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

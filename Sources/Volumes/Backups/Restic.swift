@@ -2,6 +2,7 @@
 //
 // Several services may share one. On one host their commands take turns, and a command waits for the locks of other hosts.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

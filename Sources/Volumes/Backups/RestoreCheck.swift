@@ -2,6 +2,7 @@
 //
 // The trial has another name, no peers, no egress and no ports. It sees the host's directories read-only.
 
+import AgentLogic
 import CLinuxShims
 import ConfigFiles
 import Glibc
@@ -47,8 +48,13 @@ struct RestoreCheck {
 
     /// - Parameter tree: holds the restored volumes under their names, and holds them again afterwards.
     func run(on tree: String) throws {
-        guard let original = spec.readConfiguration() else {
+        guard var original = spec.readConfiguration() else {
             throw CommandError("the config of \(spec.workload) can't be read", fix: "apply it again")
+        }
+        let leader: String? = original.leader?.name
+        nameMounts(in: &original.image, of: "")
+        for (index, program) in original.programs.enumerated() {
+            nameMounts(in: &original.programs[index].image, of: program.name == leader ? "" : program.name)
         }
         var sources: Set<String> = []
         for case .named(let volume) in original.images.flatMap(\.volumes).map(\.source) {
@@ -81,6 +87,16 @@ struct RestoreCheck {
         let file = FilePath.directory(of: tree) + "/trial.yaml"
         try KeyFiles.replace(file, Array(YAMLText.file(isolated(original, volumes)).utf8))
         try launch(file)
+    }
+
+    /// Lets binds and the image's volumes show the restored data. A directory inside a volume stays the host's, and read-only.
+    private func nameMounts(in image: inout ImageSettings, of program: String) {
+        guard !image.name.isEmpty else { return }
+        for mount in spec.mounts where mount.isRedirected && mount.program == program && mount.subpath.isEmpty
+        {
+            image.volumes.removeAll { $0.target == mount.target }
+            image.volumes.append(Volume(.named(mount.volume), at: mount.target, isReadOnly: mount.isReadOnly))
+        }
     }
 
     /// Takes over only the settings that reach nothing outside of the workload.

@@ -1,6 +1,7 @@
 // `backup:`: a service's volumes go into a repository of restic, from one snapshot. Once a week the newest backup is restored
 // beside them, and the service is started on it (`RestoreCheck`).
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -116,6 +117,7 @@ package struct ScheduledBackup {
         }
         // A database that is still setting itself up wouldn't start from it.
         if !isForced, state.time == 0 { RestoreCheck.awaitOriginals(of: group, paths) }
+        try VolumeExaminer(group, paths).verify(group)
         for member in group.members { try runBefore(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy

@@ -1,5 +1,6 @@
 // A home's part: takes a snapshot of a service's volumes, and sends other hosts the blocks that they lack.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -7,12 +8,13 @@ import Placement
 import Primitives
 import Workloads
 
-package struct CopySender {
+package final class CopySender {
     private let group: VolumeGroup
     private let paths: MeshPaths
     private let snapshot: Snapshot
     private let content: SnapshotSender
     private var record: VolumeRecord
+    private var points: VolumePoints
 
     /// Databases don't read the files of another kind of processor.
     package static var processor: String {
@@ -21,8 +23,18 @@ package struct CopySender {
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    /// Takes the snapshot.
-    package init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
+    /// Takes the snapshot, if the volumes are the right ones.
+    package convenience init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
+        try VolumeExaminer(group, paths).verify(group)
+        try self.init(unverified: group, tries: tries, paths)
+    }
+
+    /// Takes a snapshot of a former home's volumes, which is only compared.
+    convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
+        try self.init(unverified: group, tries: 1, paths)
+    }
+
+    private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
         let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         guard !volumes.isEmpty else {
             throw CommandError("it has no data of \(group.title)", fix: "start the service first")
@@ -34,6 +46,7 @@ package struct CopySender {
         self.group = group
         self.paths = paths
         self.snapshot = snapshot
+        points = VolumePoints(of: group.dataVolumes.filter(volumes.contains), paths)
         content = try SnapshotSender(snapshot)
         let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
@@ -54,20 +67,22 @@ package struct CopySender {
         }
         var record = record
         record.sourceClock = VolumeRecords.clock
+        record.lineages = try points.offer(to: link.peer.host)
         let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.processor)
         try content.send(offer, over: link)
+        points.confirm(by: link.peer.host)
     }
 
     // MARK: Copies
 
     /// Renews as many copies as the service is to have, and notes in its volumes' records why any are missing.
     package static func renew(
-        _ group: VolumeGroup, among hosts: [DomainHosts.Host], tries: Int, _ paths: MeshPaths
+        _ group: VolumeGroup, in view: VolumeView, tries: Int, _ paths: MeshPaths
     )
         throws -> HostMessage
     {
         do {
-            let answer = try spread(group, hosts, tries, paths)
+            let answer = try spread(group, view, tries, paths)
             note("", group, paths)
             return answer
         } catch {
@@ -77,12 +92,12 @@ package struct CopySender {
     }
 
     private static func spread(
-        _ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ tries: Int, _ paths: MeshPaths
+        _ group: VolumeGroup, _ view: VolumeView, _ tries: Int, _ paths: MeshPaths
     ) throws -> HostMessage {
         var sender: CopySender?
         var served: [String] = []
         var failures: [CommandError] = []
-        for host in group.candidates(among: hosts) where served.count + 1 < group.copies {
+        for host in group.candidates(among: view.hosts) where served.count + 1 < group.copies {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
@@ -97,27 +112,19 @@ package struct CopySender {
                 lack + (reasons.isEmpty ? "no further host that answers may have one" : reasons),
                 fix: failures.first?.fix ?? "see mesh hosts, and the service's hosts:")
         }
-        dropSurplus(group, besides: served, hosts, paths)
+        dropSurplus(group, besides: served, view, paths)
         return sender.answer(served)
     }
 
-    /// A recent copy may be the beginning of a move, and stays for now.
-    package static func surplus(_ group: VolumeGroup, besides served: [String], _ hosts: [DomainHosts.Host])
-        -> [String]
-    {
-        let limit = UInt64(max(0, WallClock.now() - 600)) * 1_000
-        return hosts.filter { host in
-            host.isAlive && !served.contains(host.hostStatus.host)
-                && host.hostStatus.details.copies(of: group.volumes).contains { $0.time < limit }
-        }.map(\.hostStatus.host)
-    }
-
     package static func dropSurplus(
-        _ group: VolumeGroup, besides served: [String], _ hosts: [DomainHosts.Host], _ paths: MeshPaths
+        _ group: VolumeGroup, besides served: [String], _ view: VolumeView, _ paths: MeshPaths
     ) {
-        for host in surplus(group, besides: served, hosts) {
+        let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        // Without lineages a holder would take it for a person's command.
+        guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
+        for host in view.surplus(of: group, besides: served) {
             guard let link = try? HostLink(to: host, paths) else { continue }
-            for volume in group.volumes { _ = try? link.ask(.drop(volume: volume)) }
+            for volume in group.volumes { _ = try? link.ask(.drop(volume: volume, lineages: lineages)) }
         }
     }
 

@@ -5,9 +5,11 @@
 //   A move copies while the service runs, stops it, sends the rest, and has the other host turn its copy into the volume.
 //   Only then does an order name the new home. Whatever fails before that, the service goes on where it was.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Placement
 import Primitives
 import Workloads
@@ -37,10 +39,69 @@ package struct GroupMove {
         guard home.details.copiesVolumes else {
             throw CommandError("the release of mesh on \(group.home) doesn't move volumes", fix: "upgrade it")
         }
+        if host != group.home, let reason = GroupMove.tie(of: group, to: home, hosts.runner.paths) {
+            throw reason
+        }
     }
 
+    /// A mount that keeps the group on its home: one of its own, or another project's that shows its data there.
+    private static func tie(of group: VolumeGroup, to home: HostStatus, _ paths: MeshPaths) -> CommandError? {
+        if let mount = group.fixedMount {
+            return CommandError(
+                "\(group.title) stays on \(group.home) with \(mount.wording)",
+                fix: mount.role == .local
+                    ? "mesh plan says why that mount is local" : "upgrade all hosts, and apply its file again"
+            )
+        }
+        let locations: [String] = group.volumes.compactMap { home.details.lineages?[$0]?.location }.filter {
+            !$0.isEmpty
+        }
+        for (name, spec) in StoredOrders.specs(in: paths).sorted(by: { $0.key < $1.key })
+        where name.namespace != group.namespace
+            && home.assignments.keys.contains(where: { $0.workload == name })
+        {
+            guard
+                let path = spec.paths.first(where: { path in
+                    path != "/" && locations.contains(where: path.overlaps(path:))
+                })
+            else { continue }
+            return CommandError(
+                "\(group.title) stays on \(group.home), where \(name) mounts \(path)",
+                fix: "stop that one first")
+        }
+        return nil
+    }
+
+    /// Whether the host is the origin of a bind whose data doesn't lie at its path.
+    package static func isReturn(of group: VolumeGroup, to host: HostStatus) -> Bool {
+        group.mounts.contains { mount in
+            mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
+                && (group.home != host.host
+                    || host.details.lineages?["\(group.namespace)/\(mount.volume)"]?.location.isEmpty == true)
+        }
+    }
+
+    /// For a group that is on the origin of its binds already: stops it while their data goes back to their paths.
+    package func returnInPlace() throws -> String {
+        let link = try CommandError.at(host) { try HostLink(to: host, hosts.runner.paths) }
+        let stop: MoveStop = try whileStopped(link) { try returnToOrigin(link) }
+        MoveStop.resume(by: stop.resumptions, hosts)
+        try awaitStart()
+        return "is on \(host)"
+    }
+
+    private func returnToOrigin(_ link: HostLink) throws {
+        try link.send(.returnToOrigin(volume: group.volumes[0]))
+        for line in String(decoding: try link.answerBytes(within: HostLink.workSeconds), as: UTF8.self).split(
+            separator: "\n")
+        {
+            Notices.send(Table.visible("mesh: \(host): \(line)") + "\n")
+        }
+    }
+
+    /// - Parameter returns: whether binds that began on that host take the place of their directories there.
     /// - Returns: what has become of the service.
-    package func carryOut() throws -> String {
+    package func carryOut(returns: Bool = false) throws -> String {
         let volume = group.volumes[0]
         let paths = hosts.runner.paths
         let target = try CommandError.at(host) { try HostLink(to: host, paths) }
@@ -55,19 +116,23 @@ package struct GroupMove {
             if monotonicMilliseconds() - begin < 1_000 { break }
         }
         let begin = monotonicMilliseconds()
-        try handOver(source, target)
+        try handOver(source, target, returns: returns)
+        try awaitStart()
+        let away = Amount.duration(milliseconds: monotonicMilliseconds() - begin)
+        return "has moved to \(host) with its data"
+            + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
+    }
+
+    private func awaitStart() throws {
         for member in group.members where !member.isStopped {
             if case .failed(let why, _) = try hosts.waitUntilPlaced(member.spec.workload) {
                 throw CommandError(
                     "\(member.spec.workload) has its data on \(host), and doesn't run there: \(why)",
                     fix:
-                        "see mesh why \(member.spec.workload), or go back: mesh volume move \(volume) \(group.home)"
+                        "see mesh why \(member.spec.workload), or go back: mesh volume move \(group.volumes[0]) \(group.home)"
                 )
             }
         }
-        let away = Amount.duration(milliseconds: monotonicMilliseconds() - begin)
-        return "has moved to \(host) with its data"
-            + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
     }
 
     private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
@@ -92,15 +157,30 @@ package struct GroupMove {
         return now
     }
 
-    private func handOver(_ source: HostLink, _ target: HostLink) throws {
+    private func handOver(_ source: HostLink, _ target: HostLink, returns: Bool) throws {
+        let group = try current()
+        // Ctrl-C could leave the service stopped.
+        let handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
+        defer { for (number, handler) in handlers { signal(number, handler) } }
+        _ = try whileStopped(source) {
+            let time = try send(by: source, isLast: true)
+            try CommandError.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
+            if returns { try returnToOrigin(target) }
+        }
+        guard try current().members.allSatisfy(\.isStopped) else {
+            throw CommandError(
+                "\(group.title) was started on \(group.home) during its move", fix: "try again")
+        }
+        try group.rehome(on: host, hosts)
+    }
+
+    /// Stops the group and runs `body`. If that fails, the group goes on where it was.
+    private func whileStopped(_ source: HostLink, _ body: () throws -> Void) throws -> MoveStop {
         let group = try current()
         let stop = try MoveStop(group, hosts)
         try CommandError.at(group.home) {
             try source.ask(.hold(volume: group.volumes[0], orders: stop.resumptions))
         }
-        // Ctrl-C could leave the service stopped.
-        let handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
-        defer { for (number, handler) in handlers { signal(number, handler) } }
         do {
             try stop.stop(hosts)
             let timeout = group.members.map { Int($0.spec.stopTimeout.milliseconds) }.max() ?? 0
@@ -116,17 +196,12 @@ package struct GroupMove {
             guard hasEnded else {
                 throw CommandError("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
             }
-            let time = try send(by: source, isLast: true)
-            try CommandError.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
+            try body()
         } catch {
             MoveStop.resume(by: stop.resumptions, hosts)
             throw error
         }
-        guard try current().members.allSatisfy(\.isStopped) else {
-            throw CommandError(
-                "\(group.title) was started on \(group.home) during its move", fix: "try again")
-        }
-        try group.rehome(on: host, hosts)
+        return stop
     }
 
     /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it.

@@ -45,6 +45,36 @@ package struct HeldCopy {
             throw CommandError("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
         }
         for volume in kept { try volume.refuseMounted() }
+        try unpack(record) { tree in
+            for volume in kept {
+                try volume.replace(
+                    by: "\(tree)/\(volume.name)", lineage: record.lineages[volume.title], paths)
+            }
+        }
+        for volume in kept {
+            var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
+            own.backups = record.backups
+            try VolumeRecords(paths: paths).write(own)
+        }
+    }
+
+    /// Keeps a copy whose writes its home lacks, as volumes that are set aside.
+    package func setAside(_ record: VolumeRecord) throws {
+        try unpack(record) { tree in
+            for volume in volumes.map({ ManagedVolume($0, in: paths) })
+            where FileStatus("\(tree)/\(volume.name)", followsLink: false) != nil {
+                try volume.move(
+                    "\(tree)/\(volume.name)", to: volume.placeAside(of: record.source, paths), paths)
+            }
+        }
+        AgentLog.write(
+            "the copy of \(volumes.joined(separator: ", ")) has writes that its home lacks, and is set aside")
+    }
+
+    /// Ends the copy.
+    ///
+    /// - Parameter take: gets the directory that holds each volume under its name.
+    private func unpack(_ record: VolumeRecord, _ take: (String) throws -> Void) throws {
         try files.replay()
         // The volume will share its files, which no later update may touch. A try that broke off has left it there.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
@@ -55,15 +85,8 @@ package struct HeldCopy {
             }
         }
         try HeldLog(of: volumes, paths).merge(into: taken.directory)
-        let tree = try SnapshotUnpacking.unpack(taken.directory)
-        let records = VolumeRecords(paths: paths)
-        for volume in kept { try volume.take(from: tree, paths) }
-        records.remove(record)
-        for volume in kept {
-            var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
-            own.backups = record.backups
-            try records.write(own)
-        }
+        try take(try SnapshotUnpacking.unpack(taken.directory))
+        VolumeRecords(paths: paths).remove(record)
         taken.remove()
     }
 

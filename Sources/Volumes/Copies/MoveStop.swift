@@ -3,6 +3,7 @@
 // The command signs both beforehand, and the home holds the second ones. So the service goes on there even if the command is
 // killed or cut off. The home gives them up when it answers the last pass, since only then may another home be named.
 
+import AgentLogic
 import HostClient
 import Primitives
 import SystemIO

@@ -3,6 +3,7 @@
 // A workload with volumes runs where their newest data is, whether that host answers or not. Without that data it starts only by
 // `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy is (`LostHome`).
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -10,7 +11,7 @@ import Placement
 import Workloads
 
 package enum ExclusiveHome {
-    /// A workload needs a home if it has a writable volume, or is marked exclusive.
+    /// A workload needs a home if it has data, or is marked exclusive.
     package static func isNeeded(by spec: WorkloadSpec) -> Bool {
         spec.placement.count != .eachHost && (spec.placement.isExclusive || !spec.volumes.isEmpty)
     }
@@ -36,10 +37,45 @@ package enum ExclusiveHome {
             host.isAlive && host.hostStatus.assignments.keys.contains { $0.workload == spec.workload }
         }
         let known = [former?.placement.home, holder?.hostStatus.host].compactMap { $0 }
-        spec.placement.home =
-            try homeOfNewVolumes(of: spec, former: former, homes, hosts) ?? firstFit(known, for: spec, all)
-            ?? choose(for: spec, after: former?.placement.home ?? "", hosts)
-        homes.note(spec.volumes, on: spec.placement.home)
+        if former == nil { try refuseMinority(for: spec, all) }
+        let fixed: String? = spec.mounts.filter(\.isFixed).compactMap(\.origin?.host).first { !$0.isEmpty }
+        let home: String =
+            try homeOfNewVolumes(of: spec, former: former, homes, hosts) ?? fixed ?? firstFit(
+                known, for: spec, all)
+            ?? choose(for: spec, after: former?.placement.home ?? "", hosts, chosen: homes.chosen)
+        if let fixed, home != fixed || homes.hosts(of: spec.volumes)?.contains(fixed) == false {
+            throw CommandError(
+                "\(spec.workload) has a mount that stays on \(fixed), and volumes on another host",
+                fix: "bring them together first, by mesh volume move \(spec.volumes.first ?? "") \(fixed)")
+        }
+        spec.placement.home = home
+        spec.placement.data.homeMachine = former?.placement.data.homeMachine ?? 0
+        if former?.placement.home != home { setHome(of: &spec, to: home, all) }
+        homes.note(spec.volumes, on: home)
+        if former == nil { homes.chosen[home, default: 0] += 1 }
+    }
+
+    /// Names a home, with the machine that has that name now.
+    package static func setHome(of spec: inout WorkloadSpec, to home: String, _ all: [DomainHosts.Host]) {
+        spec.placement.home = home
+        guard !spec.volumes.isEmpty else { return }
+        spec.placement.data.homeMachine =
+            all.first { $0.hostStatus.host == home }?.hostStatus.details.machine ?? 0
+    }
+
+    /// After `mesh rm` no order tells whether a host that is cut off has gone on with a copy.
+    private static func refuseMinority(for spec: WorkloadSpec, _ all: [DomainHosts.Host]) throws(CommandError)
+    {
+        guard !all.isMajorityAlive,
+            let holder = all.first(where: {
+                !$0.isAlive && !$0.hostStatus.details.copies(of: spec.volumes).isEmpty
+            })
+        else { return }
+        throw CommandError(
+            "only \(all.count(where: \.isAlive)) of \(all.count) hosts answer, and \(holder.hostStatus.host) may have gone on with its copy of \(spec.workload)'s data",
+            fix:
+                "apply it again once more of them do, or say which are off: mesh hosts drain \(holder.hostStatus.host) --off"
+        )
     }
 
     private static func firstFit(_ names: [String], for spec: WorkloadSpec, _ all: [DomainHosts.Host])
@@ -82,12 +118,14 @@ package enum ExclusiveHome {
     /// - Parameters:
     ///   - former: where it was to run until now.
     ///   - refused: hosts that can't have it.
+    ///   - chosen: how many workloads each host is about to get.
     package static func choose(
-        for spec: WorkloadSpec, after former: String = "", _ hosts: DomainHosts, but refused: Set<String> = []
+        for spec: WorkloadSpec, after former: String = "", _ hosts: DomainHosts,
+        but refused: Set<String> = [], chosen: [String: Int] = [:]
     ) throws(CommandError) -> String {
         let all = try hosts.all()
         if let there = try dataHome(of: spec, after: former, all, hosts) { return there }
-        return try free(for: spec, all, but: refused)
+        return try free(for: spec, all, but: refused, chosen: chosen)
     }
 
     /// Where the newest data of its volumes lies; nil where there is none yet.
@@ -100,7 +138,7 @@ package enum ExclusiveHome {
         let deadline = monotonicMilliseconds() + 3_000
         var home: String?
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
-            let copies = try hosts.copies(of: spec.volumes, home: former, try hosts.placed()).all
+            let copies = try hosts.volumeView().copies(of: spec.volumes, home: former).all
             // A former home that is no longer known still has the data.
             let isKnown = (all.map(\.hostStatus.host) + copies.map(\.host)).contains(former)
             guard former.isEmpty || isKnown else {
@@ -130,20 +168,13 @@ package enum ExclusiveHome {
         return home
     }
 
-    /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both start the workload.
-    package static func isMajority(of hosts: [DomainHosts.Host]) -> Bool {
-        let living = hosts.filter(\.isAlive)
-        let first = hosts.map(\.hostStatus.host).min()
-        return living.count * 2 > hosts.count
-            || living.count * 2 == hosts.count && living.contains { $0.hostStatus.host == first }
-    }
-
     /// The host with the fewest workloads that may have it.
     static func free(
-        for spec: WorkloadSpec, _ hosts: [DomainHosts.Host], but refused: Set<String> = []
+        for spec: WorkloadSpec, _ hosts: [DomainHosts.Host], but refused: Set<String> = [],
+        chosen: [String: Int] = [:]
     ) throws(CommandError) -> String {
         let living = hosts.filter(\.isAlive)
-        guard isMajority(of: hosts) else {
+        guard hosts.isMajorityAlive else {
             throw CommandError(
                 "\(spec.workload) must never run twice, and only \(living.count) of \(hosts.count) hosts answer",
                 fix: "apply it again once more of them do, or remove those that are gone by mesh hosts remove"
@@ -152,14 +183,15 @@ package enum ExclusiveHome {
         let free = living.filter { host in
             host.hostStatus.duty == .open && !refused.contains(host.hostStatus.host)
                 && spec.placement.conditions.allSatisfy(host.hostStatus.meets)
+                && (host.hostStatus.details.lineages != nil || spec.mounts.allSatisfy { !$0.isRedirected })
         }
-        guard
-            let best = free.min(by: {
-                ($0.hostStatus.assignments.count, $0.hostStatus.host) < (
-                    $1.hostStatus.assignments.count, $1.hostStatus.host
-                )
-            })
-        else {
+        func load(_ host: DomainHosts.Host) -> (Int, String) {
+            (
+                host.hostStatus.assignments.count + chosen[host.hostStatus.host, default: 0],
+                host.hostStatus.host
+            )
+        }
+        guard let best = free.min(by: { load($0) < load($1) }) else {
             throw CommandError(
                 "no host may have \(spec.workload)", fix: "see mesh ps --wide, and the file's hosts")
         }
@@ -174,7 +206,7 @@ package enum ExclusiveHome {
         for name in try HostDuty.claims(of: host, hosts) {
             guard let order = try hosts.order(of: name),
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == host,
-                spec.volumes.isEmpty,
+                spec.volumes.isEmpty, !spec.mounts.contains(where: \.isFixed),
                 let home = try? choose(for: spec, after: host, hosts, but: [host]), home != host
             else { continue }
             spec.placement.home = home

@@ -1,6 +1,7 @@
 // `mesh hosts drain HOST --off` and `mesh hosts remove HOST`: starts that host's exclusive workloads elsewhere, if their data is
 // there or the operator accepts its loss.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -15,6 +16,8 @@ package struct LostHome {
         let says: String
         /// The copy that becomes the volumes there.
         var held: VolumeRecord?
+        /// Set where the operator has chosen older data, or none.
+        var acceptance: HostMessage.Acceptance?
     }
 
     private var moves: [Move] = []
@@ -25,7 +28,8 @@ package struct LostHome {
     package init(
         _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
     ) throws {
-        let list = try hosts.placed()
+        let view: VolumeView = try hosts.volumeView()
+        let list: PlacedList = view.list
         let all = try hosts.all().filter { $0.hostStatus.host != host }
         let works = list.works.filter { $0.home == host && !IdentityPattern.meshOwn.matches($0.workload) }
         let typed = try (empty + accepted.map(\.workload)).map { text in
@@ -41,14 +45,14 @@ package struct LostHome {
             }
             return name.workload
         }
-        for group in try hosts.groups(where: works.contains) {
+        for group in try hosts.groups(where: works.contains) where group.fixedMount == nil {
             let spec = group.members[0].spec
             guard !group.volumes.isEmpty else {
                 guard let free = try? ExclusiveHome.free(for: spec, all) else { continue }
                 moves.append(Move(group: group, home: free, says: "begins"))
                 continue
             }
-            let copies = try hosts.copies(of: group.volumes, home: host, list)
+            let copies = view.copies(of: group.volumes, home: host)
             if let copy = copies.successor(of: host, isCopied: group.copies > 1) {
                 let says =
                     "begins with the newest \(copy.held == nil ? "data" : "copy"), which \(copies.wording(of: copy)),"
@@ -57,7 +61,11 @@ package struct LostHome {
                 let age = index < empty.count ? nil : accepted[index - empty.count].age
                 let copy = copies.living(but: host)
                 let (home, says) = try LostHome.decided(spec, age, copies, copy, host, all)
-                moves.append(Move(group: group, home: home, says: says, held: age == nil ? nil : copy?.held))
+                var move = Move(group: group, home: home, says: says, held: age == nil ? nil : copy?.held)
+                if move.held == nil, view.status(of: home)?.details.lineages != nil {
+                    move.acceptance = age == nil ? .empty : .all
+                }
+                moves.append(move)
             }
         }
     }
@@ -117,6 +125,9 @@ package struct LostHome {
                         "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
                     Notices.send(Table.visible("mesh: \(notice)") + "\n")
                     try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 4)
+                }
+                if let acceptance = move.acceptance {
+                    try VolumeRecovery.accept(move.group, acceptance, on: move.home, hosts.runner.paths)
                 }
                 try move.group.rehome(on: move.home, hosts)
                 begun += move.group.workloads.map { "\($0) \(move.says) on \(move.home)" }

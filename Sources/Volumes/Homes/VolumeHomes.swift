@@ -9,6 +9,9 @@ package struct VolumeHomes {
     /// For each volume, the volumes of the applied workloads that have it.
     private var neighbours: [String: Set<String>] = [:]
 
+    /// How many new workloads each host has got.
+    var chosen: [String: Int] = [:]
+
     /// - Parameter applied: the volumes of each applied workload.
     package init(standing works: [PlacedList.Work], applied: [[String]]) {
         for work in works { note(work.volumes, on: work.home) }
@@ -17,18 +20,18 @@ package struct VolumeHomes {
         }
     }
 
-    mutating func note(_ volumes: [String], on home: String) {
+    package mutating func note(_ volumes: [String], on home: String) {
         for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
     }
 
     /// The hosts that have all of these volumes that have a home; nil where none has one.
-    func hosts(of volumes: [String]) -> Set<String>? {
+    package func hosts(of volumes: [String]) -> Set<String>? {
         let known = volumes.compactMap { homes[$0] }
         return known.first.map { known.reduce($0) { $0.intersection($1) } }
     }
 
     /// These volumes, and all that applied workloads tie to them.
-    func group(of volumes: [String]) -> [String] {
+    package func group(of volumes: [String]) -> [String] {
         var (found, rest) = (Set(volumes), volumes)
         while let volume = rest.popLast() {
             rest += (neighbours[volume] ?? []).filter { found.insert($0).inserted }

@@ -6,6 +6,7 @@
 //   names the pages that are on the disk, without a gap. The copy's record gets a later time only after that file. When the
 //   copy becomes a volume, the pages go into its `pg_wal`, and the server replays them as after a crash.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -76,6 +77,7 @@ package struct HeldLog {
     /// Writes the record of a snapshot that has arrived, and drops the part of the log that the snapshot includes.
     func begin(after snapshot: VolumeRecord, in directory: String) throws {
         var record = snapshot
+        record.lineages = CopyRules.lineages(after: snapshot.lineages, over: self.record?.lineages ?? [:])
         guard let cluster = try CopiedCluster(in: directory) else {
             remove()
             return try VolumeRecords(paths: paths).write(record)
@@ -94,10 +96,18 @@ package struct HeldLog {
     }
 
     /// Passes over a batch that answers another position than the present one.
-    func append(_ batch: LogBatch) throws {
+    ///
+    /// - Parameter lineages: the home's; empty where the batch brings nothing new, or comes from an earlier release.
+    func append(_ batch: LogBatch, lineages: [String: Lineage] = [:]) throws {
         guard var state, var record, batch.start.identity == state.end.identity,
             batch.start.page == state.end.page, !batch.pages.isEmpty
         else { return }
+        if !lineages.isEmpty {
+            // The log of a home that was set back must not continue this copy.
+            guard CopyRules.mayDelete(record.lineages, beside: lineages) else { return }
+            record.lineages = lineages
+            try VolumeRecords(paths: paths).write(record)
+        }
         var written: [Int: CopiedFile] = [:]
         for (number, page) in batch.pages.enumerated() {
             let last = state.end.page
@@ -170,8 +180,11 @@ package struct HeldLog {
     // MARK: The link
 
     /// Takes batches from the host that the copy came from, until that host hangs up.
-    package static func receive(_ volume: String, over link: HostLink, _ paths: MeshPaths) throws {
+    package static func receive(_ volume: String, hasLineages: Bool, over link: HostLink, _ paths: MeshPaths)
+        throws
+    {
         var batch: LogBatch?
+        var lineages: [String: Lineage] = [:]
         while true {
             do {
                 let volumes = VolumeRecords(paths: paths).copies(of: [volume]).first?.volumes
@@ -182,11 +195,14 @@ package struct HeldLog {
                     throw CommandError(
                         "it has no copy of \(volume) from \(link.peer.host)", fix: "see mesh volume list")
                 }
-                if let batch { try log.append(batch) }
+                if let batch { try log.append(batch, lineages: lineages) }
                 try link.send(.bytes(log.position.encoded()))
             }
             guard let bytes = try? link.receive(atMost: LogBatch.bytesMaximum) else { return }
             batch = try LogBatch(canonical: bytes)
+            guard hasLineages else { continue }
+            lineages = try [String: Lineage](
+                CBORFields(array: CBOR(canonical: try link.receive(atMost: 1 << 20))), 0)
         }
     }
 }

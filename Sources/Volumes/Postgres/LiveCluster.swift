@@ -2,6 +2,7 @@
 //
 // The volumes belong to that server, so every name is opened within its directory and no link is followed.
 
+import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport

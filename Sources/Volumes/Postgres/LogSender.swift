@@ -1,5 +1,6 @@
 // A home's job: sends PostgreSQL's log to one host with a copy, for as long as the server runs.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -19,25 +20,16 @@ package struct LogSender {
     private let server: pid_t
     private let paths: MeshPaths
 
-    /// The job's name, which changes with each start of the server.
-    package var name: String { "the log of \(group.title) (process \(server)) for \(host)" }
+    package init(_ group: VolumeGroup, to host: String, server: pid_t, _ paths: MeshPaths) {
+        self.group = group
+        self.host = host
+        self.server = server
+        self.paths = paths
+    }
 
-    /// A sender for each of the newest copies; none unless PostgreSQL writes to the volumes.
-    package static func all(of group: VolumeGroup, _ hosts: [DomainHosts.Host], _ paths: MeshPaths)
-        -> [LogSender]
-    {
-        let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != group.home }.compactMap { host in
-            host.hostStatus.details.copies(of: group.volumes).first {
-                $0.source == group.home && $0.epoch >= group.epoch
-            }
-            .map { (host: host.hostStatus.host, time: $0.time) }
-        }
-        guard group.copies > 1, !holders.isEmpty,
-            let server = VolumeWriters(of: group.volumes, in: paths).processes().first(where: isServer)
-        else { return [] }
-        return holders.sorted { $0.time > $1.time }.prefix(group.copies - 1).map {
-            LogSender(group: group, host: $0.host, server: server, paths: paths)
-        }
+    /// The process of the PostgreSQL server that writes to a group's volumes.
+    package static func server(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
+        VolumeWriters(of: group.volumes, in: paths).processes().first(where: isServer)
     }
 
     private static func isServer(_ process: pid_t) -> Bool {
@@ -57,30 +49,40 @@ package struct LogSender {
     private func follow() throws {
         let worker = try SnapshotWorker(
             ["log"] + group.volumes.map { ManagedVolume($0, in: paths).directory })
+        guard let (_, view) = try current() else { return }
+        let hasLineages: Bool = view.status(of: host)?.details.lineages != nil
         let link = try HostLink(to: host, paths)
-        try link.send(.log(volume: group.volumes[0]))
+        try link.send(.log(volume: group.volumes[0], hasLineages: hasLineages))
+        var points: VolumePoints?
         var checksAt = monotonicMilliseconds() + LogSender.checkMilliseconds
         var snapshotAt = 0
         var rest = UInt32(0)
         var former = [[UInt8]]()
         while LogSender.isServer(server) {
             let position = try link.answerBytes(within: HostLink.silenceSeconds)
+            points?.confirm(by: host)
+            points = nil
             sleep(rest)
             try worker.stream.send(position)
             let bytes = try worker.stream.receive(atMost: LogBatch.bytesMaximum)
             let batch = try LogBatch(canonical: bytes)
             let needsSnapshot = batch.outcome == .gap && monotonicMilliseconds() >= snapshotAt
             if needsSnapshot || monotonicMilliseconds() >= checksAt {
-                guard let (group, hosts) = try current() else { return }
+                guard let (group, view) = try current() else { return }
                 checksAt = monotonicMilliseconds() + LogSender.checkMilliseconds
                 if needsSnapshot {
                     // `renew` records its own failure.
-                    _ = try? CopySender.renew(group, among: hosts, tries: 1, paths)
+                    _ = try? CopySender.renew(group, in: view, tries: 1, paths)
                     snapshotAt = monotonicMilliseconds() + LogSender.snapshotMilliseconds
                 }
             }
-            try link.send(bytes)
             let isIdle = batch.pages == former && batch.outcome != .gap
+            if hasLineages, !isIdle, !batch.pages.isEmpty {
+                points = VolumePoints(of: group.dataVolumes, paths)
+            }
+            let lineages: [String: Lineage] = try points?.offer(to: host, marks: false) ?? [:]
+            try link.send(bytes)
+            if hasLineages { try link.send(CBOR.array([lineages.item]).encoded()) }
             rest =
                 batch.outcome == .partial || needsSnapshot
                 ? 0 : isIdle ? LogSender.idleSeconds : LogSender.busySeconds
@@ -89,13 +91,14 @@ package struct LogSender {
     }
 
     /// The service and the hosts as they are now; nil where this job is no longer wanted.
-    private func current() throws -> (VolumeGroup, [DomainHosts.Host])? {
+    private func current() throws -> (VolumeGroup, VolumeView)? {
         guard let domain = DomainHosts.ofVolumes(paths),
             let now = try domain.groups().first(where: {
                 $0.volumes == group.volumes && $0.home == group.home
-            })
+            }), now.epoch == group.epoch
         else { return nil }
-        let hosts = try domain.all()
-        return LogSender.all(of: now, hosts, paths).contains { $0.name == name } ? (now, hosts) : nil
+        let view: VolumeView = try domain.volumeView()
+        return now.logHolders(among: view.hosts).contains(host) && LogSender.server(of: now, paths) == server
+            ? (now, view) : nil
     }
 }

@@ -2,7 +2,9 @@
 
 import CLinuxShims
 import Glibc
+import HostClient
 import HostSupport
+import Identity
 import Primitives
 import SystemIO
 import Workloads
@@ -15,6 +17,8 @@ package struct VolumeWriters: Equatable {
     ///   - volumes: as `NAMESPACE/NAME`.
     ///   - withReaders: whether launches count that mount them read-only.
     package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
+        let origins: [String] = volumes.compactMap { ManagedVolume($0, in: paths).linkTarget }.map(
+            FilePath.resolved)
         for name in FileBytes.names(in: paths.instancesDirectory) {
             let directory = "\(paths.instancesDirectory)/\(name)"
             guard let record = try? FileContent.read(directory + "/launch", atMost: 4_096),
@@ -23,8 +27,26 @@ package struct VolumeWriters: Equatable {
                     "\(directory)/\(MeshPaths.configurationName)", atMost: 16 << 20),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
             else { continue }
-            let mounted = withReaders ? configuration.namedVolumes() : configuration.writtenVolumes
-            if mounted.contains(where: volumes.contains), VolumeWriters.isLocked(directory + "/launch") {
+            guard !configuration.images.isEmpty else { continue }
+            let spec: WorkloadSpec? = WorkloadSpec.kept(configuration.workload, in: paths)
+            let redirected: [Mount] = spec?.mounts.filter(\.isRedirected) ?? []
+            let mounted: [String] =
+                configuration.namedVolumes { withReaders || !$0.isReadOnly }
+                + redirected.filter { withReaders || !$0.isReadOnly }.map {
+                    "\(configuration.workload.namespace)/\($0.volume)"
+                }
+            // Other projects and plain launches may write to a user's directory, too.
+            let isAtOrigin: Bool =
+                !origins.isEmpty
+                && configuration.images.flatMap(\.volumes).contains { volume in
+                    guard case .path(let path) = volume.source, withReaders || !volume.isReadOnly,
+                        path.hasPrefix("/"), path != "/"
+                    else { return false }
+                    return origins.contains(where: FilePath.resolved(path).overlaps(path:))
+                }
+            if isAtOrigin || mounted.contains(where: volumes.contains),
+                VolumeWriters.isLocked(directory + "/launch")
+            {
                 launches.append(pid_t(clamping: process))
             }
         }

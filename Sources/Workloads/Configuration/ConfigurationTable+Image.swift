@@ -180,7 +180,7 @@ extension ConfigurationKey {
         .single(
             "copies", \.placement.data.copies, .ofKeeping, example: "2",
             """
-            On how many hosts the data of its named volumes is stored, its own host included. The copies are renewed each minute, \
+            On how many hosts its data is stored, its own host included. The copies are renewed each minute, \
             for which the program pauses for less than a second.
             """,
             value: { .text("\($0)") },
@@ -188,7 +188,7 @@ extension ConfigurationKey {
         .single(
             "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
             """
-            Whether another host goes on by itself from the newest copy when the host with its named volumes is lost. It needs \
+            Whether another host goes on by itself from the newest copy when the host with its data is lost. It needs \
             three hosts, and implies two `copies`. The program is killed whenever its host can't reach a majority for 4.5 s.
             """,
             value: { .text($0 ? "true" : "false") },
@@ -199,7 +199,7 @@ extension ConfigurationKey {
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
             example: "{to: /mnt/backups, keep: 14}",
             explanation: """
-                Encrypted backups of its named volumes by restic, `to` a directory, `host:NAME` or a repository such as `s3:…`. `at` is a \
+                Encrypted backups of its data by restic, `to` a directory, `host:NAME` or a repository such as `s3:…`. `at` is a \
                 time as `schedule` has it, daily without it; `keep` the number of backups that stay, 7 without it; `before` a \
                 shell's command that runs in the workload first; `password` a key of your own, in place of one that `mesh apply` \
                 makes and prints. `trial: files` keeps the weekly trial from starting the service. Keys that begin with `AWS_` \
@@ -212,5 +212,20 @@ extension ConfigurationKey {
             differs: { $0.placement.data.backup != $1.placement.data.backup },
             copy: { $1.placement.data.backup = $0.placement.data.backup },
             extend: { $1.placement.data.backup = $0.placement.data.backup }),
+        .list(
+            "scratch", \.placement.data.exceptions.scratch, .ofKeeping, example: "[/cache]",
+            "Mounts that may begin empty on any host, by their targets. They are neither copied nor backed up.",
+            value: { .text($0) },
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
+        .list(
+            "shared", \.placement.data.exceptions.shared, .ofKeeping, example: "[/media]",
+            "Mounts that show the same files on every host that has them, such as a share of a file server. They aren't copied.",
+            value: { .text($0) },
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
+        .list(
+            "local", \.placement.data.exceptions.local, .ofKeeping, example: "[/library]",
+            "Mounts that never leave their host, such as a library that is too large to copy. The workload stays with them.",
+            value: { .text($0) },
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.Exceptions.entry(text) }),
     ]
 }

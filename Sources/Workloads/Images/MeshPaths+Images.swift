@@ -8,11 +8,12 @@
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       what is only just being brought here
 //               /changes      what workloads have changed, see `ImageChanges` and `OrphanedChanges`
-//   STATE/volumes/NAMESPACE/NAME
+//   STATE/volumes/NAMESPACE/NAME      a volume; for a bind on its origin, a link to the user's directory
 //                /.snapshots          see `SnapshotStore`
 //                /.records            a `VolumeRecord` for each volume and copy
 //                /.keys               see `BackupKey`
 //                /.backups            see `HeldRepository`
+//   STATE/lineage/NAMESPACE/NAME      a `LineageRecord` for each volume
 
 import Identity
 import Primitives
@@ -74,6 +75,11 @@ extension MeshPaths {
     package var volumeRecordsDirectory: String { volumesDirectory + "/.records" }
     package var backupKeysDirectory: String { volumesDirectory + "/.keys" }
     package var backupsDirectory: String { volumesDirectory + "/.backups" }
+
+    /// Beside the volumes' directory, which may be a disk that is missing.
+    package var lineageDirectory: String { state + "/lineage" }
+    /// A random number that tells this machine from others that have had its name.
+    package var machineFile: String { state + "/machine" }
 
     /// While this file exists, the directory of that volume holds frozen files, and no data (`GeneratedVolume`).
     ///

@@ -1,8 +1,32 @@
-// The settings for the data in a workload's named volumes. Changing them restarts nothing.
+// The settings for the data in a workload's mounts. Changing them restarts nothing.
 
 import Primitives
 
 package struct DataSettings: Hashable, Sendable {
+    /// The mounts that are no data, each by its target or its source.
+    package struct Exceptions: Hashable, Sendable {
+        package var scratch: [String] = []
+        package var shared: [String] = []
+        package var local: [String] = []
+
+        package init() {}
+
+        /// Each entry with the role that it gives.
+        package var entries: [(text: String, role: Mount.Role)] {
+            scratch.map { ($0, .scratch) } + shared.map { ($0, .shared) } + local.map { ($0, .local) }
+        }
+
+        package static func entry(_ text: String) throws(ConfigurationError) -> String {
+            guard !text.isEmpty else {
+                throw ConfigurationError(
+                    "an entry is empty", fix: "name a mount by its target, such as /cache")
+            }
+            var entry: Substring = text[...]
+            while entry.count > 1, entry.hasSuffix("/") { entry.removeLast() }
+            return String(entry)
+        }
+    }
+
     /// On how many hosts the data lies, the workload's own included.
     package var copies: UInt64 = 1
     /// Rises each time that the data gets another home. `mesh` sets it, never a file.
@@ -12,6 +36,12 @@ package struct DataSettings: Hashable, Sendable {
     package var takesOver = false
     /// From the first order with `takesOver` on. `mesh` sets it, never a file.
     package var leaseOrigin: LeaseOrigin?
+    /// The machine that the home's name stood for; 0 where unknown. No other machine of that name begins a volume.
+    package var homeMachine: UInt64 = 0
+    package var exceptions = Exceptions()
+
+    /// Whether the file asks for copies, backups or a takeover.
+    package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
 
     /// Nil where the service runs without a lease.
     package var lease: LeaseOrigin? { takesOver ? leaseOrigin : nil }
@@ -28,9 +58,17 @@ package struct DataSettings: Hashable, Sendable {
     }
 
     var item: CBOR {
+        let more: [CBOR] =
+            homeMachine == 0 && exceptions == Exceptions()
+            ? []
+            : [
+                .unsigned(homeMachine), .texts(exceptions.scratch), .texts(exceptions.shared),
+                .texts(exceptions.local),
+            ]
         let takeover: [CBOR] =
-            takesOver || leaseOrigin != nil ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
-        return .array([.unsigned(copies), .unsigned(epoch), backup?.item ?? .null] + takeover)
+            takesOver || leaseOrigin != nil || !more.isEmpty
+            ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
+        return .array([.unsigned(copies), .unsigned(epoch), backup?.item ?? .null] + takeover + more)
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -41,6 +79,11 @@ package struct DataSettings: Hashable, Sendable {
         guard let origin = fields[4] else { return }
         takesOver = fields.isTrue(3)
         leaseOrigin = try? LeaseOrigin(origin)
+        guard fields.has(8) else { return }
+        homeMachine = try fields.unsigned(5)
+        exceptions.scratch = try fields.texts(6)
+        exceptions.shared = try fields.texts(7)
+        exceptions.local = try fields.texts(8)
     }
 }
 

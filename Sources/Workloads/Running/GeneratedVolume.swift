@@ -20,6 +20,12 @@ package enum GeneratedVolume {
         "." + SHA256.hash(Array(paths.sorted().joined(separator: "\n").utf8)).prefix(4).hex
     }
 
+    /// Whether mesh gives such a name to any volume that it writes.
+    package static func isName(_ name: String) -> Bool {
+        (manifestPrefixes + composePrefixes).contains(where: name.hasPrefix)
+            || name.hasPrefix("file-") && [UInt8](hex: String(name.dropFirst(5)))?.count == 8
+    }
+
     /// Whether mesh gives such a name to a volume with these files.
     ///
     /// - Parameter files: all of the volume.
@@ -29,8 +35,7 @@ package enum GeneratedVolume {
             let paths = files.map { String($0.name.dropFirst(name.count + 1)) }
             return isOfManifest && name.hasSuffix(suffix(of: Array(Set(paths))))
         }
-        return isOfManifest || composePrefixes.contains(where: name.hasPrefix)
-            || name.hasPrefix("file-") && [UInt8](hex: String(name.dropFirst(5)))?.count == 8
+        return isName(name)
     }
 }
 
@@ -53,7 +58,11 @@ extension WorkloadSpec {
     /// Volumes with data that its config mounts and `volumes` lacks, so that they don't hold it on their host. They are, or
     /// were, frozen.
     package var untiedVolumes: Set<String> {
-        Set(typed?.namedVolumes() ?? []).subtracting(volumes + generatedVolumes.map(title(ofVolume:)))
+        let stated: [String] = mounts.compactMap {
+            if case .named(let name) = $0.source { name } else { nil }
+        }
+        return Set(typed?.namedVolumes() ?? []).subtracting(
+            volumes + (generatedVolumes + stated).map(title(ofVolume:)))
     }
 
     /// `NAMESPACE/NAME`

@@ -95,6 +95,7 @@ package struct PlacementOrder: Hashable, Sendable {
         placement.home = old.placement.home
         placement.data.epoch = old.placement.data.epoch
         placement.data.leaseOrigin = old.placement.data.leaseOrigin
+        placement.data.homeMachine = old.placement.data.homeMachine
         return new.version(turn: 0) != old.version(turn: 0) || placement != old.placement
             || new.needs != old.needs
             || new.published != old.published

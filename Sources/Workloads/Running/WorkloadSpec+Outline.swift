@@ -40,6 +40,7 @@ extension WorkloadSpec {
             placement.home, placement.update, placement.data
         )
         open.placement.data.backup = nil
+        open.placement.data.exceptions = DataSettings.Exceptions()
         // The host that keeps the backups needn't be one that may run the workload.
         if let backup = placement.data.backup, backup.host != nil {
             var kept = BackupSettings()

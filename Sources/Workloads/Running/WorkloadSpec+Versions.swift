@@ -24,6 +24,7 @@ extension WorkloadSpec {
         spec.labels = []
         spec.networks = []
         spec.ignoredSettings = []
+        spec.mounts = []
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

@@ -42,8 +42,10 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var checks: [ProgramChecks] = []
     /// How many instances there are, and where.
     package var placement = PlacementSettings()
-    /// Named volumes that it has, as `NAMESPACE/NAME`.
+    /// The volumes that hold it on its home, as `NAMESPACE/NAME`: named ones, and those that stand for other mounts with data.
     package var volumes: [String] = []
+    /// The mounts whose roles its config doesn't tell (`Mount.isStated`). They are no part of its version.
+    package var mounts: [Mount] = []
     /// Programs of the host's that it runs, as it names them.
     package var programs: [String] = []
     /// Files, directories and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
@@ -102,6 +104,7 @@ extension WorkloadSpec {
         static let labels: UInt64 = 200
         static let launchVersion: UInt64 = 86
         static let ignoredSettings: UInt64 = 88
+        static let mounts: UInt64 = 90
     }
 
     package func encoded() -> [UInt8] {
@@ -123,6 +126,7 @@ extension WorkloadSpec {
         if !networks.isEmpty { fields.known[Key.networks] = .array(networks.map(\.item)) }
         if placement != PlacementSettings() { fields.known[Key.placement] = placement.item }
         if !volumes.isEmpty { fields.known[Key.volumes] = .texts(volumes) }
+        if !mounts.isEmpty { fields.known[Key.mounts] = .array(mounts.map(\.item)) }
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
@@ -146,7 +150,7 @@ extension WorkloadSpec {
             later: [
                 Key.health, Key.needs, Key.placement, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
-                Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings,
+                Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings, Key.mounts,
             ]
         ).known
         do throws(CBORError) {
@@ -175,6 +179,7 @@ extension WorkloadSpec {
             if let item = fields[Key.readiness] { readiness = try Readiness(item) }
             checks = try fields.optionalArray(Key.checks, "checks").map(ProgramChecks.init)
             if fields.has(Key.volumes) { volumes = try fields.texts(Key.volumes, "volumes") }
+            mounts = try fields.optionalArray(Key.mounts, "mounts").map(Mount.init)
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)

@@ -36,6 +36,7 @@ struct Samples {
         try addStatuses()
         try addAlerts()
         try addAgent()
+        try addLineage()
     }
 
     mutating func add<T: Equatable>(

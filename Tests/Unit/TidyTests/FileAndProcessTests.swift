@@ -25,7 +25,7 @@ struct FileAndProcessTests {
             except: [
                 "SystemLaunch": "a directory below /run, which no disk holds",
                 "DomainFiles": "a directory of keys, whose sync must not be passed over",
-                "VolumeRestore": "swaps two directories, and takes that back after a failure",
+
                 "SiteServer": "moves a file into Caddy's directory, where nothing may be opened",
                 "DomainImages": "a download, which goes on in its draft after an interruption",
                 "TreeLinks": "hard links, in a tree that is synced as a whole",
@@ -41,6 +41,7 @@ struct FileAndProcessTests {
                 "SnapshotUnpacking": "a step of a script that runs with those ids",
                 "VolumeRestore": "steps of a script that runs with those ids",
                 "OrphanedChanges": "steps of a script that runs with those ids",
+                "OriginDirectory": "a step of a script that runs with those ids",
             ])
     }
 

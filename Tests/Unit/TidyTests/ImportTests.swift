@@ -11,13 +11,13 @@ struct ImportTests {
     static let messages: Set<String> = ["Primitives", "Identity", "Workloads", "SidecarProtocol"]
     static let protocols = system.union(messages)
     static let support = protocols.union(["Applications", "HostSupport"])
-    static let client = support.union(["ConfigFiles", "HostClient", "Placement"])
+    static let client = support.union(["AgentLogic", "ConfigFiles", "HostClient", "Placement"])
     static let services = client.union(["Images", "Sites", "Volumes"])
     /// The directories of the pure core.
     static let core = [
         "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
         "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/", "Sources/Identity/",
-        "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/",
+        "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/", "Sources/AgentLogic/",
     ]
 
     /// The modules that each directory may import; a longer prefix stands before the shorter one that contains it.
@@ -45,6 +45,7 @@ struct ImportTests {
         ("Sources/Launcher/", protocols.union(["CNetlink"])),
         ("Sources/Applications/", messages),
         ("Sources/Placement/", messages),
+        ("Sources/AgentLogic/", messages.union(["Placement"])),
         ("Sources/Runner/", protocols.union(["Placement"])),
         ("Sources/HostSupport/", support),
         ("Sources/ConfigFiles/", support.union(["Yams"])),
@@ -69,7 +70,9 @@ struct ImportTests {
         ("Sources/mesh/", ["MeshCommand"]),
         (
             "Tests/Simulation/Simulator/",
-            messages.union(["NodeLogic", "Overlay", "Placement", "ReplicatedState", "SidecarLogic"])
+            messages.union([
+                "AgentLogic", "NodeLogic", "Overlay", "Placement", "ReplicatedState", "SidecarLogic",
+            ])
         ),
     ]
 

@@ -1,3 +1,4 @@
+import AgentLogic
 import Identity
 import Placement
 import Primitives
@@ -21,7 +22,8 @@ struct HomeChangeTests {
     }
 
     private func sent(_ spec: WorkloadSpec, after last: WorkloadSpec?) throws -> WorkloadSpec {
-        let subject = PlacementOrder.Subject.run(spec, isStopped: false, turn: 0).continuingLease(of: last)
+        let subject = PlacementOrder.Subject.run(spec, isStopped: false, turn: 0).continuingLease(
+            of: last, at: 1)
         let sent = try #require(PlacementOrder(domain: nil, issuedAt: KeyFiles.now(), subject: subject).spec)
         #expect(try WorkloadSpec(canonical: sent.encoded()) == sent)
         return sent

@@ -1,7 +1,9 @@
 import Glibc
 import Placement
+import Primitives
 import SeededInput
 import Testing
+import Workloads
 
 @testable import HostClient
 @testable import Volumes
@@ -58,6 +60,20 @@ import Testing
             }
         ),
         (
+            "volume-lineage",
+            { bytes in
+                _ = try? VolumeMarker(canonical: bytes)
+                _ = try? VolumeExamination(canonical: bytes)
+                guard let item = try? CBOR(canonical: bytes) else { return }
+                if let record = try? LineageRecord(item) {
+                    precondition((try? LineageRecord(record.item)) == record)
+                }
+                guard let mount = try? Mount(item) else { return }
+                precondition(
+                    !mount.subpath.split(separator: "/").contains("..") && (try? Mount(mount.item)) == mount)
+            }
+        ),
+        (
             "volume-message",
             { bytes in
                 guard let message = try? HostMessage(canonical: bytes) else { return }
@@ -72,8 +88,20 @@ import Testing
             .offer(VolumeRecord(volumes: ["shop/data"], epoch: 1), digest: [1], processor: "x86_64"),
             .renew(volume: "shop/data", to: "b", isLast: true), .adopt(volume: "shop/data", time: 7),
             .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]),
-            .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
+            .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2), .accept(volume: "shop/data", .all),
+            .findPaths(["/srv"]),
         ]
+        var lineage = Lineage(id: 1, point: VolumePoint(epoch: 2, number: 3, nonce: 4))
+        lineage.offer(lineage.point, to: "b")
+        var record = LineageRecord()
+        record.lineage = lineage
+        record.hold = .init(.behind, host: "b")
+        var mount = Mount(.path("/srv/data"), at: "/data")
+        mount.volume = "bind-data"
+        mount.subpath = "/./db"
+        try Mutations.check(
+            "volume-lineage", of: Self.properties,
+            from: [lineage.marker.encoded(), record.item.encoded(), mount.item.encoded()])
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
         let batch = LogBatch(
             outcome: .complete, start: LogPosition(identity: [1], page: 8_192, snapshotTime: 1))

@@ -138,7 +138,7 @@ extension DataTests {
                 command: [sh, /script]
                 stop_signal: SIGINT
                 volumes: [data:/data, "\(db.out):/out", "\(try home.mesh.write(Bookings.script, to: "script")):/script:ro"]
-                x-mesh: {copies: 2}
+                x-mesh: {copies: 2, shared: [/out]}
             volumes: {data: {}}
 
             """, to: "compose.yaml")

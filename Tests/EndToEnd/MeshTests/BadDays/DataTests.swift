@@ -176,7 +176,7 @@ struct DataTests {
                 image: ledger
                 command: [sh, /ledger]
                 volumes: [data:/data, notes:/srv, "\(out):/out"]
-                x-mesh: {copies: \(copies)}
+                x-mesh: {copies: \(copies), shared: [/out]}
               clerk:
                 image: ledger
                 command: [sh, -c, "echo started >>/srv/starts; trap 'exit 0' TERM; sleep infinity & wait"]

@@ -33,6 +33,7 @@ struct LedgerHosts {
         try first.mesh.write(
             """
             name: bank
+            x-mesh: {shared: ["\(out)"]}
             services:
               ledger:
                 image: ledger

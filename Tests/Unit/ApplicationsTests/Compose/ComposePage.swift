@@ -65,7 +65,9 @@ enum ComposePage {
         With `state: eventual` or `strong` no Redis is run: [mesh's own state](STATE.md) answers under the service's name, and
         all services that use it share it. With `schedule` a service runs at its times, as from cron.
 
-        `x-mesh` has no effect at the top of a file, on a volume, below another key of a service, under a misspelt name, or as one text
+        At the top of a file, `x-mesh` takes `copies`, `takeover` and `backup` for [each service with data](DATA.md), and `scratch`,
+        `shared` and `local` with the sources of mounts. On a volume it takes the first three, for that volume's services. Other keys
+        have no effect there. Neither has `x-mesh` below another key of a service, under a misspelt name, or as one text
         (`copies:2` without the blank). The file runs all the same, but `mesh plan` and `mesh apply` warn, and `mesh check` fails until
         it is mended. An anchor that services refer to is fine.
 

@@ -36,7 +36,7 @@ struct IgnoredSettingTests {
     @Test("so is one at the top, on a volume or a network, in an override or in an included file")
     func elsewhere() throws {
         let db = "services: {db: {image: a}}\n"
-        let own = "x-mesh: {copies: 2}"
+        let own = "x-mesh: {copies: 2, egress: none}"
         #expect(
             try ignored([
                 "compose.yaml": db + "\(own)\nvolumes: {data: {\(own)}}\nnetworks: {net: {\(own)}}\n"
@@ -45,6 +45,27 @@ struct IgnoredSettingTests {
         #expect(
             try ignored(["compose.yaml": db, "more.yaml": own], ["compose.yaml", "more.yaml"]) == ["x-mesh"])
         #expect(try ignored(["compose.yaml": "include: [part.yaml]\n", "part.yaml": db + own]) == ["x-mesh"])
+    }
+
+    @Test("the protection at the top, or on a volume, holds for each service that states none")
+    func defaults() throws {
+        let text = """
+            x-mesh: {copies: 2, backup: {to: /b}, scratch: [./cache]}
+            services:
+              db: {image: a, volumes: ['data:/d']}
+              web: {image: a, volumes: ['./cache/:/c', './www:/w'], x-mesh: {copies: 1}}
+              job: {image: a}
+            volumes: {data: {x-mesh: {copies: 3}}}
+            """
+        #expect(try ignored(["compose.yaml": text]) == [])
+        let workloads = try ComposeFiles.plan(["compose.yaml": text], ["compose.yaml"]).workloads
+        let data = workloads.map(\.configuration.placement.data)
+        #expect(data.map(\.copies) == [3, 1, 2] && data.allSatisfy { $0.backup?.repository == "/b" })
+        #expect(
+            data.map(\.exceptions.scratch) == [[], ["/c"], []] && workloads[1].inheritedKeys == ["backup"])
+        let unmatched = try ComposeFiles.plan(
+            ["compose.yaml": text.replacing("[./cache]", with: "[./cash]")], ["compose.yaml"])
+        #expect(unmatched.findings.filter(\.isRefusal).map(\.key) == ["x-mesh.scratch"])
     }
 
     @Test("anchors that services use, secrets' commands and other tools' extensions are left alone")
@@ -76,7 +97,7 @@ struct IgnoredSettingTests {
                 "volumes: ['/srv/d:/d']\ncopies: 2\nbackup: {to: /b}",
                 "copies and backup have no effect on the host's /srv/d"
             ),
-            ("takeover: yes", "takeover has no effect without a named volume"),
+            ("takeover: yes", "takeover has no effect without a mount that holds data"),
             (
                 "volumes: ['data:/d']\ninstances: each-host\nbackup: {to: /b}",
                 "backup has no effect on a service that runs on each host"

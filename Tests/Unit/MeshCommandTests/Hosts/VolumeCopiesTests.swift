@@ -4,6 +4,7 @@ import Primitives
 import Testing
 import Workloads
 
+@testable import AgentLogic
 @testable import HostClient
 @testable import HostSupport
 

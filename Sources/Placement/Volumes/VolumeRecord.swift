@@ -50,6 +50,8 @@ package struct VolumeRecord: Hashable, Sendable {
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
     package var takeover: TakeoverNote?
+    /// A copy's lineage of each volume with data; empty where an earlier release has sent it or holds it.
+    package var lineages: [String: Lineage] = [:]
 
     package init(volumes: [String], epoch: UInt64) {
         self.volumes = volumes
@@ -70,17 +72,18 @@ package struct VolumeRecord: Hashable, Sendable {
         let note: CBOR? = takeover.map {
             .array([.text($0.source), .unsigned($0.time), .unsigned($0.copyAge)])
         }
-        return .array([
-            .texts(volumes), .unsigned(epoch), .text(source), .unsigned(time),
-            .unsigned(bytes),
-            .texts(workloads), .text(trouble),
-            .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
-            .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
-            .array([
-                .unsigned(backups.startTime), .text(backups.location), .bool(backups.isMade),
-                .text(backups.repository),
-            ]),
-        ])
+        return .array(
+            [
+                .texts(volumes), .unsigned(epoch), .text(source), .unsigned(time),
+                .unsigned(bytes),
+                .texts(workloads), .text(trouble),
+                .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
+                .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
+                .array([
+                    .unsigned(backups.startTime), .text(backups.location), .bool(backups.isMade),
+                    .text(backups.repository),
+                ]),
+            ] + (lineages.isEmpty ? [] : [lineages.item]))
     }
 
     package init(_ item: CBOR) throws(CBORError) {
@@ -92,6 +95,7 @@ package struct VolumeRecord: Hashable, Sendable {
         bytes = try fields.unsigned(4, below: 1 << 62)
         workloads = try fields.texts(5, "names")
         trouble = try fields.text(6)
+        lineages = try [String: Lineage](fields, 15)
         guard let backups = try? Backups(fields) else { return }
         self.backups = backups
         guard fields.has(13) else { return }

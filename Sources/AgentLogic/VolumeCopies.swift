@@ -3,8 +3,6 @@
 // A volume that a program uses is as new as that host was heard last. A copy is never newer than the volume that it came
 // from. A host of an earlier release doesn't say when a volume was in use; what it has counts as older than all else.
 
-import ConfigFiles
-import HostSupport
 import Identity
 import Placement
 import Primitives
@@ -37,8 +35,8 @@ package struct VolumeCopies {
     ///   - users: workloads that have one of the volumes.
     ///   - former: the last host statuses of hosts that were given up.
     ///   - seen: when each host was last seen, in seconds since 1970.
-    init(
-        of volumes: [String], users: Set<WorkloadName>, on hosts: [DomainHosts.Host], former: [HostStatus],
+    package init(
+        of volumes: [String], users: Set<WorkloadName>, on hosts: [ViewedHost], former: [HostStatus],
         seen: [String: Int], home: String, now: Int
     ) {
         func copy(_ hostStatus: HostStatus, _ standing: Copy.Standing) -> Copy? {
@@ -87,31 +85,6 @@ package struct VolumeCopies {
         return isNewest ? copy : nil
     }
 
-    func age(of copy: Copy) -> Int? { copy.usedAt.map { max(0, now - $0) } }
+    package func age(of copy: Copy) -> Int? { copy.usedAt.map { max(0, now - $0) } }
 
-    /// `was last in use 12m05s ago`, or `is 42s old`
-    package func wording(of copy: Copy) -> String {
-        if copy.held != nil { return "is \(Amount.duration(seconds: age(of: copy))) old" }
-        return age(of: copy).map { "was last in use \(Amount.duration(seconds: $0)) ago" }
-            ?? "was in use at a time that isn't known"
-    }
-
-    /// The age to type in order to accept a copy, rounded up so that it still holds some minutes later.
-    package func typedAge(of copy: Copy) -> String {
-        guard let age = age(of: copy) else { return VolumeCopies.anyAge }
-        if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
-        return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
-    }
-
-    /// Whether a copy is within the age that the user typed.
-    package func isAccepted(_ copy: Copy, by text: String) throws(CommandError) -> Bool {
-        // For an age that nobody knows.
-        if text == VolumeCopies.anyAge { return copy.usedAt == nil }
-        let duration = try PolicyGrammar.stated { () throws(ConfigurationError) in
-            try PolicyGrammar.duration(text)
-        }
-        return age(of: copy).map { $0 <= Int(duration.milliseconds / 1_000) } ?? false
-    }
-
-    static let anyAge = "any"
 }

@@ -1,0 +1,80 @@
+// Gathers the facts for the `VolumeController`, and carries its jobs out.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import SystemIO
+import Volumes
+import Workloads
+
+struct VolumeJobs {
+    let paths: MeshPaths
+
+    /// - Parameter domain: nil where this host is in none.
+    func facts(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.Local {
+        let own: String? = ImageHost.ownName(paths)
+        var local = VolumeController.Local()
+        local.records = VolumeRecords(paths: paths).all
+        local.lineages = LineageRecords(paths: paths).all
+        for group in groups {
+            let here: [String] = group.volumes.filter {
+                FileStatus(ManagedVolume($0, in: paths).directory) != nil
+            }
+            local.present.formUnion(here)
+            local.operated.formUnion(
+                group.members.map(\.spec.workload).filter { domain?.mayOperate($0) == true })
+            guard group.home.isEmpty || group.home == own else {
+                if !here.isEmpty, !VolumeWriters(of: here, in: paths).launches.isEmpty {
+                    local.written.formUnion(here)
+                }
+                if FileStatus(CopySender.receipt(group, paths)) != nil { local.moved.insert(group.volumes) }
+                continue
+            }
+            if let backup = ScheduledBackup(group, paths), backup.isDue {
+                local.dueBackups[group.volumes] = backup.name
+            }
+            if group.copies > 1 { local.servers[group.volumes] = LogSender.server(of: group, paths) }
+            if hasStaleSnapshot(group) { local.staleSnapshots.insert(group.volumes) }
+        }
+        return local
+    }
+
+    private func hasStaleSnapshot(_ group: VolumeGroup) -> Bool {
+        let index = FileStatus(SnapshotStore.directory(.own, of: group.volumes, in: paths) + "/index")
+        return index.map { $0.modified < WallClock.now() - 600 } ?? false
+    }
+
+    /// For the log.
+    func subject(of job: VolumeJob, _ group: VolumeGroup) -> String {
+        switch job.kind {
+        case .takeOver: "the takeover of \(group.title) from \(group.home) in epoch \(group.epoch)"
+        case .repair: "the stale order of \(group.title) for \(group.home) in epoch \(group.epoch)"
+        case .examine: "the volumes of \(group.title)"
+        case .renewCopies: "copies of \(group.title) in epoch \(group.epoch)"
+        case .sendLog(let host, _): "the log of \(group.title) for \(host)"
+        case .dropCopies: "former copies of \(group.title)"
+        case .retire: "the former data of \(group.title)"
+        case .backUp: "the backup of \(group.title)"
+        }
+    }
+
+    /// Runs in a process of its own.
+    func carryOut(_ job: VolumeJob, _ group: VolumeGroup, _ view: VolumeView?) throws {
+        switch job.kind {
+        case .takeOver(let host):
+            if let line = try HomeChange.takeOver(job, by: host, paths) { AgentLog.write(line) }
+        case .repair(let home):
+            if let line = try HomeChange.repair(job, home: home, paths) { AgentLog.write(line) }
+        case .examine: try VolumeExaminer(group, paths).verify(group)
+        case .renewCopies: if let view { _ = try CopySender.renew(group, in: view, tries: 1, paths) }
+        case .sendLog(let host, let server): try LogSender(group, to: host, server: server, paths).run()
+        case .dropCopies:
+            if hasStaleSnapshot(group) { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
+            try VolumeExaminer(group, paths).verify(group)
+            if let view { CopySender.dropSurplus(group, besides: [], view, paths) }
+        case .retire: try FormerHome.retire(group, paths)
+        case .backUp: try ScheduledBackup(group, paths)?.run(isForced: false)
+        }
+    }
+}

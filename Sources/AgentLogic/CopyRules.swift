@@ -1,0 +1,46 @@
+// Decides which data may be overwritten or deleted: an ancestor of data that is on another disk. All else is set aside.
+
+import Placement
+
+package enum CopyRules {
+    package enum Verdict: Hashable, Sendable {
+        /// The copy is an ancestor, and may be overwritten.
+        case replace
+        /// The copy has writes that the offer lacks.
+        case setAside
+        /// The offer comes from a former home, or has no lineage to compare.
+        case refuse
+    }
+
+    /// - Parameter held: this host's copy of any of the offer's volumes.
+    package static func verdict(on offer: VolumeRecord, over held: VolumeRecord) -> Verdict {
+        guard held.epoch <= offer.epoch else { return .refuse }
+        var verdict = Verdict.replace
+        for (volume, own) in held.lineages where offer.volumes.contains(volume) {
+            guard let offered = offer.lineages[volume] else { return .refuse }
+            // Each offer has a new point, so a copy descends from one only if PostgreSQL's log has overtaken the snapshot.
+            if !offered.descends(from: own), !own.descends(from: offered) { verdict = .setAside }
+        }
+        return verdict
+    }
+
+    /// The lineages of a copy that has taken an offer: the later ones, since the log goes on during a transfer.
+    package static func lineages(after offer: [String: Lineage], over held: [String: Lineage])
+        -> [String: Lineage]
+    {
+        Dictionary(
+            uniqueKeysWithValues: offer.map { volume, offered in
+                guard let own = held[volume], own.descends(from: offered),
+                    offered.point.isLower(than: own.point)
+                else { return (volume, offered) }
+                return (volume, own)
+            })
+    }
+
+    /// Whether some instances may be deleted.
+    ///
+    /// - Parameter others: as the host that has them says over a link. A status never lets anything be deleted.
+    package static func mayDelete(_ own: [String: Lineage], beside others: [String: Lineage]) -> Bool {
+        own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
+    }
+}

@@ -1,0 +1,213 @@
+// Decides which jobs a host's agent runs for volumes: takeovers, copies, backups, and the end of former data.
+//
+// Theory of operation
+//
+//   The agent calls `decide` every two seconds, and starts each job that its `JobSchedule` lets run. A job that differs from all
+//   earlier ones runs at once, so each has in it whatever makes it urgent. Jobs move bytes, and ask `VolumeGate` and `CopyRules`
+//   before they send, overwrite or delete. Orders only propose a home; the lease keeps a second writer out.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct VolumeJob: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
+        /// The lease has lapsed: the host with the newest data adopts its copy, and an order names it.
+        case takeOver(by: String)
+        /// The order names an earlier epoch than the data of this host has, or than voters have promised.
+        case repair(home: String)
+        /// The home's volumes lack a lineage, or the order's epoch.
+        case examine
+        /// The first of these hosts that take a snapshot get it, until there are so many instances.
+        case renewCopies(count: Int, among: [String])
+        case sendLog(to: String, server: Int32)
+        /// The last snapshot and the copies of a group that asks for none.
+        case dropCopies
+        /// The group goes on elsewhere, and these volumes are deleted or set aside.
+        case retire([String])
+        case backUp(revision: String)
+    }
+
+    package let kind: Kind
+    package let volumes: [String]
+    package let home: String
+    package let epoch: UInt64
+
+    init(_ kind: Kind, _ group: VolumeGroup) {
+        self.kind = kind
+        volumes = group.volumes
+        home = group.home
+        epoch = group.epoch
+    }
+
+    /// Whether the job was decided for the group as it is.
+    package func isFor(_ group: VolumeGroup) -> Bool {
+        group.volumes == volumes && group.home == home && group.epoch == epoch
+    }
+
+    /// The wait after a failure.
+    package var retry: MonotonicTime.Duration {
+        switch kind {
+        case .takeOver, .repair, .examine: .seconds(2)
+        case .renewCopies, .sendLog, .dropCopies, .retire: .seconds(15)
+        case .backUp: .seconds(600)
+        }
+    }
+}
+
+package struct VolumeController {
+    /// The facts of this host's disk and processes, which are newer than its status.
+    package struct Local {
+        package var records: [VolumeRecord] = []
+        package var lineages: [String: LineageRecord] = [:]
+        /// The volumes whose directories exist.
+        package var present: Set<String> = []
+        /// The volumes that programs write to.
+        package var written: Set<String> = []
+        /// The workloads for which this host has an operator's key.
+        package var operated: Set<WorkloadName> = []
+        /// By each group's volumes: whether its last snapshot went to a new home, or is ten minutes old.
+        package var moved: Set<[String]> = []
+        package var staleSnapshots: Set<[String]> = []
+        /// By each group's volumes: the process of the PostgreSQL server that writes to them.
+        package var servers: [[String]: Int32] = [:]
+        /// By each group's volumes: a text that changes with the settings of a backup that is due.
+        package var dueBackups: [[String]: String] = [:]
+
+        package init() {}
+
+        func epoch(of volume: String) -> UInt64? {
+            records.first { !$0.isCopy && $0.volumes == [volume] }?.epoch
+        }
+    }
+
+    /// A little less than a minute, since the agent looks every two seconds.
+    package static let renewalInterval = MonotonicTime.Duration.seconds(58)
+    /// The interval between the turns of two hosts that could write an order.
+    private static let turnSeconds: UInt64 = 4
+
+    /// Since when each change of a home has been due.
+    private var dueSince: [VolumeJob: MonotonicTime] = [:]
+    /// Whether a takeover may be near, which is worth more frequent decisions.
+    package private(set) var isTakeoverPending = false
+
+    package init() {}
+
+    /// - Parameter view: nil where this host is in no domain, or doesn't hear it yet.
+    package mutating func decide(
+        _ groups: [VolumeGroup], _ view: VolumeView?, _ local: Local, at now: MonotonicTime
+    )
+        -> [VolumeJob]
+    {
+        let before: [VolumeJob: MonotonicTime] = dueSince
+        dueSince = [:]
+        isTakeoverPending = false
+        var jobs: [VolumeJob] = []
+        for group in groups {
+            let isHome: Bool = group.home.isEmpty || group.home == view?.list.host
+            let isHeld: Bool = group.volumes.contains { local.lineages[$0]?.hold != nil }
+            if isHome, !isHeld, let revision = local.dueBackups[group.volumes] {
+                jobs.append(VolumeJob(.backUp(revision: revision), group))
+            }
+            guard let view, !group.home.isEmpty else { continue }
+            if group.takesOver, view.status(of: group.home) != nil, !view.isAlive(group.home) {
+                isTakeoverPending = true
+            }
+            if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
+                let kind = VolumeController.homeChange(of: group, view)
+            {
+                let job = VolumeJob(kind, group)
+                let since: MonotonicTime = before[job] ?? now
+                dueSince[job] = since
+                if now - since >= VolumeController.turn(for: kind, view) { jobs.append(job) }
+            }
+            let kinds: [VolumeJob.Kind] =
+                isHome
+                ? VolumeController.jobs(atHomeOf: group, view, local, isHeld: isHeld)
+                : VolumeController.jobs(awayFromHomeOf: group, view, local)
+            jobs += kinds.map { VolumeJob($0, group) }
+        }
+        return jobs
+    }
+
+    // MARK: Another home
+
+    private static func homeChange(of group: VolumeGroup, _ view: VolumeView) -> VolumeJob.Kind? {
+        guard group.takesOver else {
+            return group.hostWithLaterData(among: view.hosts).map { .repair(home: $0) }
+        }
+        let verdicts = group.members.compactMap { view.list.lease(of: $0.spec.workload, view.hosts)?.verdict }
+        for case .stale(let home) in verdicts { return .repair(home: home) }
+        guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped) else { return nil }
+        return view.successor(of: group).map { .takeOver(by: $0.host) }
+    }
+
+    /// How long a change has to be due before this host makes it.
+    private static func turn(for kind: VolumeJob.Kind, _ view: VolumeView) -> MonotonicTime.Duration {
+        var operators: [String] = view.hosts.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }
+            .map(\.hostStatus.host)
+        if case .takeOver(let successor) = kind {
+            operators = operators.filter { $0 == successor } + operators.filter { $0 != successor }
+        } else {
+            // A status may arrive before the order that explains it, so the first turn stays empty.
+            operators.insert("", at: 0)
+        }
+        return .seconds(UInt64(operators.firstIndex(of: view.list.host) ?? operators.count) * turnSeconds)
+    }
+
+    // MARK: The home
+
+    private static func jobs(atHomeOf group: VolumeGroup, _ view: VolumeView, _ local: Local, isHeld: Bool)
+        -> [VolumeJob.Kind]
+    {
+        let here: [String] = group.volumes.filter(local.present.contains)
+        let isUnexamined: Bool =
+            here.contains { (local.epoch(of: $0) ?? 0) < group.epoch || local.epoch(of: $0) == nil }
+            || group.dataVolumes.contains { here.contains($0) && local.lineages[$0]?.isMade != true }
+        // A home that waits sends nothing, and lets no copy go. The runner looks again for a service that is to run.
+        guard !isHeld else { return group.members.allSatisfy(\.isStopped) ? [.examine] : [] }
+        guard !here.isEmpty, let own = view.status(of: group.home) else { return [] }
+        var jobs: [VolumeJob.Kind] = isUnexamined ? [.examine] : []
+        guard group.copies > 1 else {
+            let isLeft: Bool =
+                local.staleSnapshots.contains(group.volumes) || !view.surplus(of: group, besides: []).isEmpty
+            return jobs + (isLeft ? [.dropCopies] : [])
+        }
+        if let server = local.servers[group.volumes] {
+            jobs += group.logHolders(among: view.hosts).map { .sendLog(to: $0, server: server) }
+        }
+        // A first copy of a database that is still setting itself up wouldn't start.
+        let isCopied: Bool = view.hosts.contains { !$0.hostStatus.details.copies(of: here).isEmpty }
+        guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else {
+            return jobs
+        }
+        return jobs + [.renewCopies(count: group.copies, among: group.candidates(among: view.hosts).sorted())]
+    }
+
+    // MARK: A former home
+
+    private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: VolumeView, _ local: Local)
+        -> [VolumeJob.Kind]
+    {
+        let volumes: [String] = formerVolumes(of: group, local)
+        guard !volumes.isEmpty, local.written.isDisjoint(with: volumes), view.isAlive(group.home),
+            let home = view.status(of: group.home),
+            volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
+        else { return [] }
+        // After a move they are the second copy, until there is a newer one.
+        let isCopied: Bool = view.hosts.contains {
+            $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
+        }
+        return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
+    }
+
+    /// This host's volumes of an earlier epoch, and those whose other record was lost with its disk.
+    package static func formerVolumes(of group: VolumeGroup, _ local: Local) -> [String] {
+        group.volumes.filter { volume in
+            if let epoch = local.epoch(of: volume) { return epoch < group.epoch }
+            guard let record = local.lineages[volume], record.chosenOver == nil else { return false }
+            return (record.lineage?.point.epoch ?? 0) < group.epoch
+        }
+    }
+}

@@ -1,0 +1,45 @@
+// One volume's content on one host: its directory there, or a copy.
+
+import Placement
+
+package struct VolumeInstance: Hashable, Sendable {
+    package let host: String
+    /// Nil where an earlier release has written it.
+    package let lineage: Lineage?
+    /// Nil for the volume's directory.
+    package let copy: VolumeRecord?
+    /// Whether the directory was adopted or restored, and hasn't been in use since.
+    package let isChosen: Bool
+
+    package var isCopy: Bool { copy != nil }
+    var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
+
+    /// Whether a later home has used this directory in place of that lineage.
+    func isSuccessor(of other: Lineage) -> Bool {
+        !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
+    }
+
+    /// All instances of a volume but the directory on `own`, the newest copies first.
+    package static func all(of volume: String, on hosts: [HostStatus], besides own: String)
+        -> [VolumeInstance]
+    {
+        let copies: [VolumeInstance] = hosts.flatMap { status in
+            status.details.copies(of: [volume]).map {
+                VolumeInstance(host: status.host, lineage: $0.lineages[volume], copy: $0, isChosen: false)
+            }
+        }
+        let directories: [VolumeInstance] = hosts.compactMap { status in
+            let record: LineageRecord? = status.details.lineages?[volume]
+            guard status.host != own, status.volumes.contains(volume),
+                record.map({ $0.isMade && $0.hold?.reason != .missing })
+                    ?? (status.details.record(of: volume) != nil)
+            else { return nil }
+            return VolumeInstance(
+                host: status.host, lineage: record?.lineage, copy: nil, isChosen: record?.chosenOver != nil)
+        }
+        func rank(_ instance: VolumeInstance) -> (UInt64, UInt64, String) {
+            (instance.copy?.epoch ?? 0, instance.copy?.time ?? 0, instance.host)
+        }
+        return copies.sorted { rank($0) > rank($1) } + directories
+    }
+}

@@ -1,0 +1,143 @@
+// A host's knowledge of its domain's orders and statuses, and the decisions about homes that follow from it.
+
+import Identity
+import Placement
+import Workloads
+
+/// Another host's status, or this one's.
+package struct ViewedHost: Sendable {
+    package let hostStatus: HostStatus
+    package let isAlive: Bool
+
+    package init(hostStatus: HostStatus, isAlive: Bool) {
+        self.hostStatus = hostStatus
+        self.isAlive = isAlive
+    }
+}
+
+package struct VolumeView {
+    package let list: PlacedList
+    /// All hosts but those that were given up.
+    package let hosts: [ViewedHost]
+    /// When each host was last seen, and the present time, in seconds since 1970.
+    private let seen: [String: Int]
+    let now: Int
+    private let former: [HostStatus]
+
+    package init(_ list: PlacedList, hosts: [ViewedHost], seen: [String: Int], now: Int) {
+        self.list = list
+        self.hosts = hosts
+        self.seen = seen
+        self.now = now
+        former = list.formerStatuses
+    }
+
+    package func status(of host: String) -> HostStatus? {
+        hosts.first { $0.hostStatus.host == host }?.hostStatus
+    }
+
+    package func isAlive(_ host: String) -> Bool {
+        hosts.contains { $0.hostStatus.host == host && $0.isAlive }
+    }
+
+    /// Copies of a workload's volumes, on hosts that are gone, too.
+    ///
+    /// - Parameter home: where it has run last; the first of several that may be equally old.
+    package func copies(of volumes: [String], home: String) -> VolumeCopies {
+        let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
+        return VolumeCopies(
+            of: volumes, users: Set(users.map(\.workload)), on: hosts, former: former, seen: seen, home: home,
+            now: now)
+    }
+
+    /// The data from which the service goes on by itself without its home; nil where a person has to decide.
+    package func successor(of group: VolumeGroup) -> VolumeCopies.Copy? {
+        guard group.fixedMount == nil,
+            let copy = copies(of: group.volumes, home: group.home).successor(of: group.home, isCopied: true),
+            let status = status(of: copy.host), status.duty == .open, group.fits(status),
+            group.obstacle(on: status) == nil
+        else { return nil }
+        return copy
+    }
+
+    /// The highest epoch of the group's orders, of its leases, and of its volumes and copies on any host.
+    package func highestEpoch(of group: VolumeGroup) -> UInt64 {
+        let promised: [UInt64] = group.members.compactMap { list.lease(of: $0.spec.workload, hosts)?.epoch }
+        let stored: UInt64 = VolumeGroup.highestEpoch(of: group.volumes, hosts.map(\.hostStatus) + former)
+        return max(group.epoch, stored, promised.max() ?? 0)
+    }
+
+    /// The orders that give all members another home, in an epoch above all that any host has seen.
+    package func orders(moving group: VolumeGroup, to host: String) -> [PlacementOrder.Subject] {
+        let epoch: UInt64 = highestEpoch(of: group) + 1
+        return group.members.map { member in
+            var spec: WorkloadSpec = member.spec
+            spec.placement.home = host
+            if !group.volumes.isEmpty {
+                spec.placement.data.epoch = epoch
+                spec.placement.data.homeMachine = status(of: host)?.details.machine ?? 0
+            }
+            return .run(spec, isStopped: member.isStopped, turn: member.turn)
+        }
+    }
+
+    /// The hosts whose copies the home no longer renews. A recent copy may be the beginning of a move, and stays for now.
+    package func surplus(of group: VolumeGroup, besides served: [String]) -> [String] {
+        let limit = UInt64(max(0, now - 600)) * 1_000
+        return hosts.filter { host in
+            host.isAlive && !served.contains(host.hostStatus.host)
+                && host.hostStatus.details.copies(of: group.volumes).contains { $0.time < limit }
+        }.map(\.hostStatus.host)
+    }
+}
+
+extension PlacedList {
+    /// Nil for a workload without `takeover`.
+    package func lease(of name: WorkloadName, _ hosts: [ViewedHost]) -> LeaseView? {
+        guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
+        else {
+            return nil
+        }
+        var living: [String: LeaseStatus] = [:]
+        for host in hosts where host.isAlive {
+            living[host.hostStatus.host] = host.hostStatus.details.leases[name]
+        }
+        return LeaseView(
+            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.home), living: living,
+            off: Set(formerStatuses.map(\.host)))
+    }
+}
+
+extension [ViewedHost] {
+    /// Whether fewer than half of them answer.
+    package var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
+
+    /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both start a workload.
+    package var isMajorityAlive: Bool {
+        let living: [ViewedHost] = filter(\.isAlive)
+        let first: String? = map(\.hostStatus.host).min()
+        return living.count * 2 > count
+            || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
+    }
+}
+
+extension PlacementOrder.Subject {
+    /// Keeps the lease of the last order, or begins one. Voters never grant one epoch to two homes.
+    ///
+    /// - Parameter now: in milliseconds since 1970.
+    package func continuingLease(of last: WorkloadSpec?, at now: UInt64) -> Self {
+        guard case .run(var spec, let isStopped, let turn) = self, !spec.placement.home.isEmpty else {
+            return self
+        }
+        var data = spec.placement.data
+        data.leaseOrigin = last?.placement.data.leaseOrigin ?? data.leaseOrigin
+        if data.takesOver, data.leaseOrigin == nil, !spec.volumes.isEmpty {
+            data.leaseOrigin = LeaseOrigin(host: spec.placement.home, time: now)
+        }
+        if data.leaseOrigin != nil, let last, last.placement.home != spec.placement.home {
+            data.epoch = max(data.epoch, last.placement.data.epoch + 1)
+        }
+        spec.placement.data = data
+        return .run(spec, isStopped: isStopped, turn: turn)
+    }
+}

@@ -1,0 +1,57 @@
+// `x-mesh` at the top of a file, and on a named volume: the protection of data for the services that state none themselves.
+
+import Workloads
+
+extension ComposeService {
+    static let protectionKeys: [String] = ["copies", "takeover", "backup"]
+    static let exceptionKeys: [String] = ["scratch", "shared", "local"]
+
+    /// - Parameter outer: the `x-mesh` at the top.
+    mutating func readDefaults(_ outer: ComposeValue?) throws(FileNote) {
+        let sources: [Volume.Source] = configuration.image.volumes.map(\.source)
+        let ofVolumes: [ComposeValue] = (project.root["volumes"]?.entries ?? []).compactMap { entry in
+            (try? named(entry.key, entry.value)).map(sources.contains) == true ? entry.value["x-mesh"] : nil
+        }
+        for key in ConfigurationKey.all where ComposeService.protectionKeys.contains(key.name) {
+            guard value["x-mesh"]?[key.name] == nil,
+                let given = (ofVolumes + [outer]).lazy.compactMap({ $0?[key.name] }).first
+            else { continue }
+            try read(key, given)
+            workload.inheritedKeys.insert(key.name)
+        }
+        for key in ComposeService.exceptionKeys {
+            for item in outer?[key]?.items ?? [] {
+                let source: Volume.Source = try self.source(try item.string(key), item)
+                let targets: [String] = configuration.image.volumes.filter { $0.source == source }.map(
+                    \.target)
+                if !targets.isEmpty { matchedExceptions.insert("\(key) \(item.text ?? "")") }
+                switch key {
+                case "scratch": configuration.placement.data.exceptions.scratch += targets
+                case "shared": configuration.placement.data.exceptions.shared += targets
+                default: configuration.placement.data.exceptions.local += targets
+                }
+            }
+        }
+    }
+}
+
+extension ComposePlan {
+    /// Refuses the entries of `scratch:`, `shared:` and `local:` at the top that no service mounts.
+    static func unmatchedExceptions(of project: ComposeProject, besides matched: Set<String>)
+        -> [ComposeFinding]
+    {
+        // A service of another profile may mount it.
+        guard (project.root["services"]?.entries ?? []).allSatisfy(project.isChosen) else { return [] }
+        return ComposeService.exceptionKeys.flatMap { key in
+            (project.root["x-mesh"]?[key]?.items ?? []).filter {
+                !matched.contains("\(key) \($0.text ?? "")")
+            }.map { item in
+                ComposeFinding(
+                    file: item.source.path, line: item.line, key: "x-mesh.\(key)",
+                    fate: .refused(
+                        "no service mounts \(item.text ?? "that")",
+                        fix: "name a source as a service's volumes: has it, such as ./cache"))
+            }
+        }
+    }
+}

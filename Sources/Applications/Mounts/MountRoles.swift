@@ -1,0 +1,381 @@
+// Gives each mount of one project its role. In doubt a mount is data.
+//
+// Theory of operation
+//
+//   The first rule that fits holds: the file's `scratch:`, `shared:` and `local:`; parts of the host; binds that can't leave;
+//   instances' own mounts; data; read-only files; other read-only binds. Nested binds with data are one volume, the outermost.
+//   Its name comes from its path relative to the project, so that every checkout of the project gives the same name.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct MountRoles {
+    package enum FileKind {
+        case missing
+        case file
+        case directory
+        /// A socket, a device or a pipe.
+        case special
+    }
+
+    package struct Service {
+        package let spec: WorkloadSpec
+        package let configuration: WorkloadConfiguration
+        /// The targets of each image's `VOLUME`s, by its name. An image that isn't here has no entry.
+        package var declared: [String: [String]] = [:]
+        /// The names of the volumes that mesh writes for it.
+        package var generated: Set<String> = []
+
+        package init(spec: WorkloadSpec, configuration: WorkloadConfiguration) {
+            self.spec = spec
+            self.configuration = configuration
+        }
+    }
+
+    package struct Surroundings {
+        package var stateDirectory = ""
+        /// The standing orders of all projects.
+        package var standing: [WorkloadSpec] = []
+        /// The hosts that run each standing workload.
+        package var running: [WorkloadName: Set<String>] = [:]
+        /// False while a host has a release that moves named volumes alone.
+        package var movesAll = true
+        package var kind: (String) -> FileKind = { _ in .directory }
+        /// Follows the links in a path.
+        package var resolve: (String) -> String = { $0 }
+
+        package init() {}
+    }
+
+    /// The mounts of each service, in the order of the services.
+    package private(set) var mounts: [[Mount]]
+    /// Why some mounts have a role that the file doesn't state, by their paths.
+    package private(set) var reasons: [String: String] = [:]
+    /// Standing binds that a wider one takes in: the volume of each, with the wider path.
+    package private(set) var absorbed: [String: String] = [:]
+
+    private let services: [Service]
+    private let surroundings: Surroundings
+
+    /// - Parameter services: of one namespace.
+    package init(_ services: [Service], _ surroundings: Surroundings) throws(ConfigurationError) {
+        self.services = services
+        self.surroundings = surroundings
+        mounts = services.map(MountRoles.mounts)
+        let marks: [Mark] = try marks()
+        for (index, service) in services.enumerated() {
+            for (number, mount) in mounts[index].enumerated() {
+                mounts[index][number].role = role(of: mount, in: service, marks)
+            }
+        }
+        try nameBinds(marks)
+        nameImageVolumes()
+    }
+
+    private static func mounts(of service: Service) -> [Mount] {
+        service.configuration.programImages.flatMap { program, image -> [Mount] in
+            let own: [Mount] = image.volumes.compactMap { volume in
+                let source: Mount.Source
+                switch volume.source {
+                case .memory: return nil
+                case .named(let name): source = .named(name)
+                case .path(let path): source = .path(whole(path, in: service.spec.directory))
+                }
+                if case .named(let name) = source, service.generated.contains(name) { return nil }
+                return Mount(source, at: volume.target, isReadOnly: volume.isReadOnly, program: program)
+            }
+            let uncovered = Set(service.declared[image.name] ?? []).subtracting(image.volumes.map(\.target))
+            return own + uncovered.sorted().map { Mount(.image, at: $0, program: program) }
+        }
+    }
+
+    package static func whole(_ path: String, in directory: String) -> String {
+        var parts: [Substring] = []
+        for part in (path.hasPrefix("/") ? path : "\(directory)/\(path)").split(separator: "/")
+        where part != "." {
+            if part == ".." { _ = parts.popLast() } else { parts.append(part) }
+        }
+        return "/" + parts.joined(separator: "/")
+    }
+
+    // MARK: The file's exceptions
+
+    private struct Mark {
+        let workload: WorkloadName
+        let mount: Mount
+        let role: Mount.Role
+
+        /// A source has one role, in all services that mount it or a directory below it.
+        func covers(_ other: Mount, of name: WorkloadName) -> Bool {
+            if let path = mount.path { return other.path?.isWithin(path: path) == true }
+            return other.source == mount.source
+                && (mount.isNamed
+                    || name == workload && other.target == mount.target && other.program == mount.program)
+        }
+    }
+
+    private func marks() throws(ConfigurationError) -> [Mark] {
+        var marks: [Mark] = []
+        for (service, own) in zip(services, mounts) {
+            let name: WorkloadName = service.spec.workload
+            for (text, role) in service.spec.placement.data.exceptions.entries {
+                let sources: [Mount.Source] = [
+                    .named(text), .path(MountRoles.whole(text, in: service.spec.directory)),
+                ]
+                let targeted: [Mount] = own.filter { $0.target == text }
+                let found: [Mount] = targeted.isEmpty ? own.filter { sources.contains($0.source) } : targeted
+                guard
+                    !found.isEmpty
+                        || service.configuration.images.contains(where: { service.declared[$0.name] == nil })
+                else {
+                    throw ConfigurationError(
+                        "\(name): \(role.rawValue): names \(text), where nothing is mounted",
+                        fix: own.isEmpty
+                            ? "take it out" : "name one of \(own.map(\.target).joined(separator: ", "))")
+                }
+                marks += found.map { Mark(workload: name, mount: $0, role: role) }
+            }
+        }
+        for mark in marks {
+            guard
+                let other = marks.first(where: {
+                    $0.role != mark.role && $0.mount.source == mark.mount.source
+                        && $0.covers(mark.mount, of: mark.workload)
+                })
+            else { continue }
+            throw ConfigurationError(
+                "\(mark.mount.wording) is both \(mark.role.rawValue) and \(other.role.rawValue)",
+                fix: "take one of them out")
+        }
+        return marks
+    }
+
+    // MARK: Roles
+
+    private mutating func role(of mount: Mount, in service: Service, _ marks: [Mark]) -> Mount.Role {
+        let covering: [Mark] = marks.filter { $0.covers(mount, of: service.spec.workload) }
+        if let mark = covering.max(by: { ($0.mount.path?.count ?? 0) < ($1.mount.path?.count ?? 0) }) {
+            return mark.role
+        }
+        let placement: PlacementSettings = service.spec.placement
+        let isGlobal: Bool = placement.count == .eachHost
+        guard let path = mount.path else {
+            if case .number(let count) = placement.count, mount.source == .image,
+                count > 1 || placement.range != nil
+            {
+                return .instance
+            }
+            return isGlobal ? .instance : .data
+        }
+        let kind: FileKind = surroundings.kind(path)
+        let isInProject: Bool = service.spec.directory != "/" && path.isWithin(path: service.spec.directory)
+        if kind == .special
+            || MountRoles.isOfHost(path, isReadOnly: mount.isReadOnly, isInProject: isInProject)
+        {
+            return mount.isReadOnly && kind == .file ? .carried : .host
+        }
+        if mount.isReadOnly { return kind == .file ? .carried : .host }
+        if isGlobal { return .instance }
+        if let reason = reasonToStay(path, service) {
+            reasons[path] = reason
+            return .local
+        }
+        return .data
+    }
+
+    private static let hostTrees: [String] = [
+        "/proc", "/sys", "/dev", "/run", "/var/run", "/lib/modules", "/usr/src", "/var/lib/docker",
+        "/tmp/.X11-unix",
+    ]
+    private static let hostPaths: Set<String> = [
+        "/", "/etc", "/tmp", "/var/log", "/etc/localtime", "/etc/timezone",
+    ]
+
+    /// Whether a path is a part of its host, and holds no data of a service. Removable disks appear below /run/media.
+    package static func isOfHost(_ path: String, isReadOnly: Bool, isInProject: Bool = false) -> Bool {
+        if hostPaths.contains(path) || path.hasSuffix(".sock") { return true }
+        guard !isInProject, !path.hasPrefix("/run/media/") else { return false }
+        return (hostTrees + (isReadOnly ? ["/var/log"] : [])).contains(where: path.isWithin(path:))
+    }
+
+    private func reasonToStay(_ path: String, _ service: Service) -> String? {
+        let real: String = surroundings.resolve(path)
+        if surroundings.resolve(service.spec.source).isWithin(path: real) {
+            return "it holds the project's own file"
+        }
+        if real.overlaps(path: surroundings.resolve(surroundings.stateDirectory)) {
+            return "it holds mesh's own files"
+        }
+        guard standingRoot(of: path, in: service) == nil else { return nil }
+        let other: WorkloadSpec? = surroundings.standing.first { spec in
+            spec.workload.namespace != service.spec.workload.namespace
+                && spec.mounts.contains {
+                    $0.role == .data
+                        && $0.origin.map { surroundings.resolve($0.path).overlaps(path: real) } == true
+                }
+        }
+        return other.map { "it overlaps the data of \($0.workload)" }
+    }
+
+    // MARK: Binds
+
+    private struct Root {
+        let volume: String
+        /// On the applying host.
+        let path: String
+    }
+
+    /// A path as every checkout of the project spells it.
+    private static func key(of path: String, in directory: String) -> String {
+        directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
+    }
+
+    private static func volumeName(ofKey key: String) -> String {
+        let last = (key.split(separator: "/").last ?? "").prefix(40).map {
+            $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_"
+        }
+        return "bind-\(String(last))-\(SHA256.hash(Array(key.utf8)).prefix(4).hex)"
+    }
+
+    /// The binds with data of the project's standing orders, at the paths that they have in this checkout.
+    private func standingRoots(beside service: Service) -> [Root] {
+        surroundings.standing.filter { $0.workload.namespace == service.spec.workload.namespace }.flatMap {
+            spec in
+            spec.mounts.compactMap { mount -> Root? in
+                guard mount.role == .data, let path = mount.path, path.hasSuffix(mount.subpath) else {
+                    return nil
+                }
+                let root = String(path.dropLast(mount.subpath.count))
+                // The name tells whether its path was taken relative to a project's directory.
+                var directory: String = root
+                while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {
+                    directory = String(directory[..<slash])
+                    let key: String = MountRoles.key(of: root, in: directory)
+                    if MountRoles.volumeName(ofKey: key) == mount.volume {
+                        return Root(
+                            volume: mount.volume, path: MountRoles.whole(key, in: service.spec.directory))
+                    }
+                }
+                return Root(volume: mount.volume, path: root)
+            }
+        }
+    }
+
+    private func standingRoot(of path: String, in service: Service) -> Root? {
+        standingRoots(beside: service).filter { isInside(path, $0.path) }.min {
+            $0.path.count < $1.path.count
+        }
+    }
+
+    private func isInside(_ path: String, _ root: String) -> Bool {
+        surroundings.resolve(path).isWithin(path: surroundings.resolve(root))
+    }
+
+    private mutating func nameBinds(_ marks: [Mark]) throws(ConfigurationError) {
+        var roots: [Root] = []
+        for (service, own) in zip(services, mounts) {
+            for case let path? in own.filter({ $0.role == .data }).map(\.path) {
+                let name: String = MountRoles.volumeName(
+                    ofKey: MountRoles.key(of: path, in: service.spec.directory))
+                roots.append(standingRoot(of: path, in: service) ?? Root(volume: name, path: path))
+            }
+        }
+        roots.sort {
+            (surroundings.resolve($0.path).count, $0.volume) < (
+                surroundings.resolve($1.path).count, $1.volume
+            )
+        }
+        for (index, service) in services.enumerated() {
+            let standing: [Root] = standingRoots(beside: service)
+            for (number, mount) in mounts[index].enumerated() {
+                guard let path = mount.path else { continue }
+                if mount.role == .local { mounts[index][number].origin = Mount.Origin(host: "", path: path) }
+                guard let root = roots.first(where: { isInside(path, $0.path) }),
+                    service.spec.placement.count != .eachHost,
+                    mount.role != .local
+                        || marks.contains(where: { $0.covers(mount, of: service.spec.workload) })
+                else { continue }
+                guard [.data, .host, .carried].contains(mount.role) else {
+                    throw ConfigurationError(
+                        "\(path) is \(mount.role.rawValue), and lies within \(root.path), which is data",
+                        fix: "give both the same role, or move one out of the other")
+                }
+                for inner in standing where inner.volume != root.volume && isInside(inner.path, root.path) {
+                    absorbed[inner.volume] = root.path
+                }
+                mounts[index][number] = bind(
+                    mount, in: root, isStanding: standing.contains { $0.volume == root.volume })
+            }
+        }
+        for index in mounts.indices {
+            for number in mounts[index].indices
+            where mounts[index][number].role == .local && mounts[index][number].origin == nil {
+                mounts[index][number].origin = Mount.Origin(host: "", path: "")
+            }
+        }
+    }
+
+    private mutating func bind(_ declared: Mount, in root: Root, isStanding: Bool) -> Mount {
+        var mount: Mount = declared
+        let path: String = declared.path ?? ""
+        if !isStanding, hosts(writing: root.path).count > 1 {
+            reasons[path] = "instances on several hosts write to it already"
+            mount.role = .shared
+            return mount
+        }
+        mount.origin = Mount.Origin(host: "", path: root.path)
+        mount.role = isStanding || surroundings.movesAll ? .data : .pinned
+        guard mount.role == .data else { return mount }
+        mount.volume = root.volume
+        mount.subpath = String(surroundings.resolve(path).dropFirst(surroundings.resolve(root.path).count))
+        return mount
+    }
+
+    /// The hosts on which the project's standing orders write to a directory as the host's own.
+    private func hosts(writing root: String) -> Set<String> {
+        let namespace: String? = services.first?.spec.workload.namespace
+        let writers: [WorkloadSpec] = surroundings.standing.filter { spec in
+            spec.workload.namespace == namespace && spec.placement.count != .eachHost
+                && (spec.typed?.images.flatMap(\.volumes) ?? []).contains { volume in
+                    guard case .path(let path) = volume.source, !volume.isReadOnly, spec.needs(path: path)
+                    else { return false }
+                    return MountRoles.whole(path, in: spec.directory).isWithin(path: root)
+                }
+        }
+        return Set(writers.flatMap { surroundings.running[$0.workload] ?? [] })
+    }
+
+    // MARK: Volumes of images
+
+    private mutating func nameImageVolumes() {
+        let named = Set(services.flatMap { $0.configuration.namedVolumes() })
+        for (index, service) in services.enumerated() {
+            let name: WorkloadName = service.spec.workload
+            let standing: [Mount] = surroundings.standing.first { $0.workload == name }?.mounts ?? []
+            for (number, mount) in mounts[index].enumerated()
+            where mount.source == .image && mount.role == .data {
+                let former: Mount? = standing.first {
+                    $0.isRedirected && $0.source == .image && $0.target == mount.target
+                        && $0.program == mount.program
+                }
+                guard former != nil || surroundings.movesAll else {
+                    mounts[index][number].role = .pinned
+                    mounts[index][number].origin = Mount.Origin(host: "", path: "")
+                    continue
+                }
+                let owner: WorkloadName =
+                    (try? WorkloadName(namespace: name.namespace, name: mount.program)) ?? name
+                let usual: String = ComposeWorkload.ImageVolume(owner: owner, target: mount.target).name
+                let isTaken: Bool =
+                    usual.utf8.count > 100 || named.contains(service.spec.title(ofVolume: usual))
+                    || mounts.joined().contains { $0.volume == usual }
+                let hash: String = SHA256.hash(Array("\(name) \(mount.program) \(mount.target)".utf8)).prefix(
+                    4
+                ).hex
+                mounts[index][number].volume =
+                    former?.volume ?? (isTaken ? "\(usual.prefix(100)).\(hash)" : usual)
+            }
+        }
+    }
+}

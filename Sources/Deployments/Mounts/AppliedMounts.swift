@@ -1,0 +1,107 @@
+// Gathers what `MountRoles` needs to know of this host and its domain, and writes the roles into the specs.
+
+import AgentLogic
+import Applications
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import SystemIO
+import Volumes
+import Workloads
+
+package struct AppliedMounts {
+    /// All mounts of each workload, for the plan.
+    package private(set) var all: [(workload: WorkloadName, mount: Mount)] = []
+    /// See `MountRoles`.
+    package private(set) var reasons: [String: String] = [:]
+    /// By `NAMESPACE/NAME`.
+    private(set) var absorbed: [String: String] = [:]
+
+    package init() {}
+
+    package init(_ workloads: inout [AppliedWorkload], _ paths: MeshPaths) throws(CommandError) {
+        let namespaces = Set(
+            workloads.filter { !$0.configuration.images.isEmpty }.map(\.spec.workload.namespace))
+        guard !namespaces.isEmpty else { return }
+        var surroundings: MountRoles.Surroundings = AppliedMounts.surroundings(paths)
+        for namespace in namespaces.sorted() {
+            let indices: [Int] = workloads.indices.filter {
+                workloads[$0].spec.workload.namespace == namespace
+            }
+            let roles: MountRoles
+            do {
+                roles = try MountRoles(
+                    indices.map { AppliedMounts.service(workloads[$0], paths) }, surroundings)
+            } catch { throw CommandError(error.what, fix: error.fix, exitCode: 2) }
+            for (index, mounts) in zip(indices, roles.mounts) {
+                AppliedMounts.take(mounts, into: &workloads[index])
+                all += mounts.map { (workloads[index].spec.workload, $0) }
+                // A later project of this apply finds these directories taken.
+                surroundings.standing.append(workloads[index].spec)
+            }
+            reasons.merge(roles.reasons) { first, _ in first }
+            for (volume, path) in roles.absorbed { absorbed["\(namespace)/\(volume)"] = path }
+        }
+    }
+
+    private static func take(_ mounts: [Mount], into workload: inout AppliedWorkload) {
+        workload.spec.mounts = mounts.filter(\.isStated)
+        var placement: PlacementSettings = workload.spec.placement
+        let isSingleWriter: Bool =
+            placement.count == .number(1) && placement.range == nil
+            && !placement.data.exceptions.shared.isEmpty
+            && mounts.contains { $0.role == .shared && !$0.isReadOnly }
+        if isSingleWriter || mounts.contains(where: \.isFixed) { placement.isExclusive = true }
+        if !mounts.contains(where: { $0.role == .data || $0.role == .pinned }) {
+            for key in workload.compose?.inheritedKeys ?? [] {
+                switch key {
+                case "copies": placement.data.copies = 1
+                case "takeover": placement.data.takesOver = false
+                default: placement.data.backup = nil
+                }
+            }
+        }
+        workload.spec.placement = placement
+        workload.configuration.placement.data = placement.data
+    }
+
+    private static func service(_ workload: AppliedWorkload, _ paths: MeshPaths) -> MountRoles.Service {
+        var service = MountRoles.Service(spec: workload.spec, configuration: workload.configuration)
+        service.generated = workload.generatedVolumes ?? []
+        for image in workload.configuration.images {
+            service.declared[image.name] = ImageStore(paths: paths).declaredTargets(
+                of: image.name, workload.spec.images)
+        }
+        return service
+    }
+
+    private static func surroundings(_ paths: MeshPaths) -> MountRoles.Surroundings {
+        var surroundings = MountRoles.Surroundings()
+        surroundings.stateDirectory = paths.state
+        surroundings.standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
+        let hosts: [HostStatus] = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
+        for host in hosts {
+            for slot in host.assignments.keys {
+                surroundings.running[slot.workload, default: []].insert(host.host)
+            }
+        }
+        surroundings.movesAll = hosts.allSatisfy { $0.details.lineages != nil }
+        surroundings.kind = { path in
+            var status = stat()
+            guard stat(path, &status) == 0 else { return .missing }
+            let type: mode_t = status.st_mode & S_IFMT
+            return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
+        }
+        var resolved: [String: String] = [:]
+        surroundings.resolve = { path in
+            let real: String = resolved[path] ?? FilePath.resolved(path)
+            resolved[path] = real
+            return real
+        }
+        return surroundings
+    }
+}

@@ -1,0 +1,205 @@
+// Finds the host on which the data of each bind begins. The same path on any other host is never taken for it.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import SystemIO
+import Volumes
+import Workloads
+
+struct BindOrigins {
+    private let view: VolumeView
+    private let standing: [WorkloadName: WorkloadSpec]
+
+    private let paths: MeshPaths
+    private let isDryRun: Bool
+    private var missing: MissingPaths?
+    private(set) var notes: [String] = []
+
+    private var here: String { view.list.host }
+
+    /// - Parameter shared: orders that are about to become the domain's.
+    init(_ domain: DomainHosts, shared: [WorkloadName: PlacementOrder.Subject], isDryRun: Bool)
+        throws(CommandError)
+    {
+        paths = domain.runner.paths
+        self.isDryRun = isDryRun
+        view = try domain.volumeView()
+        var standing: [WorkloadName: WorkloadSpec] = [:]
+        for work in view.list.works
+        where !work.volumes.isEmpty || !IdentityPattern.meshOwn.matches(work.workload) {
+            standing[work.workload] = try domain.order(of: work.workload)?.spec
+        }
+        for case (let name, .run(let spec, _, _)) in shared { standing[name] = spec }
+        self.standing = standing
+    }
+
+    /// A wider bind begins with the user's directory, so the data of the narrower ones has to be in there.
+    func refuse(absorbed: [String: String]) throws(CommandError) {
+        for (volume, path) in absorbed.sorted(by: { $0.key < $1.key }) {
+            guard let spec = standing.values.first(where: { $0.volumes.contains(volume) }) else { continue }
+            let home: String = spec.placement.home
+            guard home != here || view.status(of: home)?.details.lineages?[volume]?.location.isEmpty == true
+            else { continue }
+            let origin: String =
+                spec.mounts.first { spec.title(ofVolume: $0.volume) == volume }?.origin?.host ?? here
+            throw CommandError(
+                "\(path) would begin without the data of \(volume), which is on \(home); nothing was changed",
+                fix: "mesh volume move \(volume) \(origin), and apply it on \(origin)")
+        }
+    }
+
+    /// Fills in the origins that are known before homes are chosen, and ties their volumes to them.
+    mutating func settle(_ workloads: inout [AppliedWorkload], _ homes: inout VolumeHomes) {
+        let absent = Set(
+            workloads.flatMap(\.spec.mounts).compactMap(\.origin?.path).filter {
+                !$0.isEmpty && FileStatus($0) == nil
+            })
+        missing = MissingPaths(absent.sorted(), view, paths)
+        var found: [String: Mount.Origin?] = [:]
+        // A directory with files decides its group's home, and an empty one follows.
+        for isFilled in [true, false] {
+            for (index, workload) in workloads.enumerated() {
+                for (number, mount) in workload.spec.mounts.enumerated()
+                where mount.isRedirected || mount.isFixed {
+                    guard hasContent(mount, of: workload.spec) == isFilled else { continue }
+                    let key: String =
+                        mount.isFixed
+                        ? "\(workload.spec.workload) \(number)" : workload.spec.title(ofVolume: mount.volume)
+                    if found[key] == nil { found[key] = .some(origin(of: mount, in: workload, &homes)) }
+                    workloads[index].spec.mounts[number].origin = found[key] ?? nil
+                }
+            }
+        }
+    }
+
+    /// The origins that no rule has named are the home.
+    static func complete(_ spec: inout WorkloadSpec, after former: String = "") {
+        for index in spec.mounts.indices where spec.mounts[index].origin?.host == former {
+            spec.mounts[index].origin?.host = spec.placement.home
+        }
+    }
+
+    private func hasContent(_ mount: Mount, of spec: WorkloadSpec) -> Bool {
+        guard runningHost(of: mount, in: spec) == nil else { return true }
+        guard let path = mount.origin?.path, let status = FileStatus(path) else { return false }
+        // The files of an image's user may be out of sight.
+        return !status.isDirectory || !FileBytes.names(in: path).isEmpty
+            || status.permissions & 0o005 == 0 && status.owner != geteuid()
+    }
+
+    private mutating func origin(of mount: Mount, in workload: AppliedWorkload, _ homes: inout VolumeHomes)
+        -> Mount
+        .Origin?
+    {
+        let spec: WorkloadSpec = workload.spec
+        let volume: String = spec.title(ofVolume: mount.volume)
+        var origin: Mount.Origin? = mount.origin
+        if let former = formerMount(like: mount, in: spec) {
+            return former.origin?.host == here
+                ? former.origin.map { known in
+                    var moved: Mount.Origin = known
+                    moved.path = mount.origin?.path ?? known.path
+                    return moved
+                } : former.origin
+        }
+        // The volume has outlived its orders.
+        if mount.isRedirected, isStored([volume]) {
+            let holder = view.hosts.map(\.hostStatus).first {
+                $0.details.lineages?[volume]?.location.isEmpty == false
+            }
+            origin?.host = holder?.host ?? here
+            if let holder, holder.host != here, let path = holder.details.lineages?[volume]?.location {
+                origin?.path = path
+            }
+            return origin
+        }
+        let group: [String] = homes.group(of: workload.dataVolumes)
+        var host: String? = runningHost(of: mount, in: spec)
+        if host == nil { host = newHost(of: mount, in: spec, group, homes) }
+        guard let host else {
+            // An empty directory is no reason to refuse a home that lacks it, unless the file names that home for it.
+            let isNamed: Bool =
+                view.status(of: here).map { !spec.placement.conditions.allSatisfy($0.meets) } ?? true
+            let isKnown: Bool =
+                mount.path.map {
+                    $0.isWithin(path: spec.directory)
+                        || !isNamed && (FileStatus($0) != nil || missing?.isNowhere($0) == true)
+                } ?? false
+            origin?.isOptional = mount.isRedirected && isKnown && !hasContent(mount, of: spec)
+            return origin
+        }
+        origin?.host = host
+        let free: Bool = homes.hosts(of: group) == nil && !isStored(group)
+        homes.note(mount.isRedirected ? [volume] : free ? group : [], on: host)
+        return origin
+    }
+
+    /// A standing mount of the same data.
+    private func formerMount(like mount: Mount, in spec: WorkloadSpec) -> Mount? {
+        guard mount.isRedirected else {
+            return standing[spec.workload]?.mounts.first {
+                $0.isFixed && $0.target == mount.target && $0.program == mount.program
+            }
+        }
+        return standing.values.filter { $0.workload.namespace == spec.workload.namespace }.flatMap(\.mounts)
+            .first { $0.isRedirected && $0.volume == mount.volume }
+    }
+
+    private func isStored(_ volumes: [String]) -> Bool {
+        (view.hosts.map(\.hostStatus) + view.list.formerStatuses).contains { status in
+            volumes.contains(where: status.volumes.contains) || !status.details.copies(of: volumes).isEmpty
+        }
+    }
+
+    /// The host on which a standing order has written to the mount before it had this role.
+    private func runningHost(of mount: Mount, in spec: WorkloadSpec) -> String? {
+        guard let former = standing[spec.workload],
+            !former.mounts.contains(where: {
+                $0.isRedirected && $0.target == mount.target && $0.source == mount.source && !mount.isFixed
+            }),
+            let image = former.typed?.programImages.first(where: { $0.program == mount.program })?.image
+        else { return nil }
+        switch (mount.source, image.volumes.first { $0.target == mount.target }?.source) {
+        case (.image, nil), (.named, .named?): break
+        case (.path(let path), .path(let before)?):
+            guard path.split(separator: "/").last == before.split(separator: "/").last else { return nil }
+        default: return nil
+        }
+        guard former.placement.home.isEmpty else { return former.placement.home }
+        let statuses: [HostStatus] = view.hosts.sorted { $0.isAlive && !$1.isAlive }.map(\.hostStatus)
+        let running: HostStatus? = statuses.first {
+            $0.assignments.keys.contains { $0.workload == spec.workload }
+        }
+        // A stopped instance stays in the list of its last host.
+        return
+            (running
+            ?? statuses.first { $0.details.instances?.contains { $0.slot.workload == spec.workload } == true })?
+            .host
+    }
+
+    /// The applying host, unless the file names others, another host alone has the path, or an empty one follows other data.
+    private mutating func newHost(
+        of mount: Mount, in spec: WorkloadSpec, _ group: [String], _ homes: VolumeHomes
+    ) -> String? {
+        guard let path = mount.origin?.path, !path.isEmpty, let status = view.status(of: here),
+            spec.placement.conditions.allSatisfy(status.meets)
+        else { return nil }
+        guard !hasContent(mount, of: spec) else { return here }
+        let fixed: Set<String>? = homes.hosts(of: group)
+        if FileStatus(path) == nil, !path.isWithin(path: spec.directory) {
+            guard let owners = missing?.hosts(with: path) else { return nil }
+            guard owners.isEmpty else { return owners.first { fixed?.contains($0) == true } ?? owners[0] }
+        }
+        guard fixed?.contains(here) ?? !isStored(group), status.duty == .open || fixed != nil else {
+            return nil
+        }
+        guard FileStatus(path) == nil else { return here }
+        guard isDryRun || (try? OriginDirectory.make(path, paths)) != nil else { return nil }
+        notes.append("note: \(path) isn't on any host, and begins as a new directory on \(here)")
+        return here
+    }
+}

@@ -1,0 +1,76 @@
+// The roles of a project's mounts in plain words, for `mesh plan` and `mesh apply`.
+
+import HostSupport
+import Identity
+import Workloads
+
+extension AppliedMounts {
+    /// - Parameter data: the settings of each workload.
+    package func table(_ data: [WorkloadName: DataSettings]) -> String {
+        guard !all.isEmpty else { return "" }
+        var table = Table(["WORKLOAD", "MOUNT", "FROM", "ROLE"])
+        for (workload, mount) in all {
+            table.add([
+                workload.description, mount.target, source(of: mount),
+                wording(of: mount, data[workload] ?? DataSettings()),
+            ])
+        }
+        return table.text
+    }
+
+    package func json(_ data: [WorkloadName: DataSettings]) -> JSON {
+        .list(
+            all.map { workload, mount in
+                let volume: String = if case .named(let name) = mount.source { name } else { mount.volume }
+                return .object([
+                    "workload": .text(workload.description), "target": .text(mount.target),
+                    "source": .text(source(of: mount)),
+                    "role": .text(mount.role.rawValue),
+                    "volume": volume.isEmpty ? .null : .text("\(workload.namespace)/\(volume)"),
+                    "says": .text(wording(of: mount, data[workload] ?? DataSettings())),
+                ])
+            })
+    }
+
+    /// The mounts that a protection leaves out without the file saying so, and those that are shared by a guess.
+    package func warnings(_ data: [WorkloadName: DataSettings]) -> [String] {
+        all.compactMap { workload, mount in
+            guard let path = mount.path, reasons[path] != nil,
+                mount.role == .shared || data[workload]?.isProtected == true
+            else { return nil }
+            return "warning: \(workload): \(path) is \(wording(of: mount, data[workload] ?? DataSettings()))"
+        }
+    }
+
+    private func source(of mount: Mount) -> String {
+        if case .named(let name) = mount.source { name } else { mount.path ?? "the image" }
+    }
+
+    private func wording(of mount: Mount, _ data: DataSettings) -> String {
+        let reason: String = mount.path.flatMap { reasons[$0] }.map { ", since \($0)" } ?? ""
+        switch mount.role {
+        case .data:
+            let protections: [String] =
+                (data.copies > 1 || data.takesOver ? ["\(max(2, data.copies)) copies"] : [])
+                + (data.backup == nil ? [] : ["backups"])
+            let name: String = mount.isNamed ? "" : ", as the volume \(mount.volume)"
+            let isFile: Bool =
+                !mount.isReadOnly && mount.path.flatMap { FileStatus($0) }?.isDirectory == false
+            let wayOut: String =
+                isFile
+                ? "; add :ro to let it travel"
+                : mount.source == .image ? "; add scratch: if it is a cache" : ""
+            return
+                "data: on one host\(name), with \(protections.isEmpty ? "no copy" : protections.joined(separator: " and "))\(wayOut)"
+        case .local: return "local\(reason): it never leaves its host, and has no copy or backup"
+        case .pinned:
+            return
+                "data that stays on its host, without a copy or backup, until all hosts are upgraded and it is applied again"
+        case .shared: return "shared\(reason): the service runs where the path exists, and nothing is copied"
+        case .scratch: return "scratch: it may begin empty on any host"
+        case .instance: return "each instance has its own, without a copy"
+        case .host: return "each host's own: the service runs where the path exists"
+        case .carried: return "a read-only file: it travels with the service, up to 1 MiB"
+        }
+    }
+}

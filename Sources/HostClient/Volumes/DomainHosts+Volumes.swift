@@ -1,0 +1,75 @@
+// The groups of services and their volumes, as this host's runner knows them.
+
+import AgentLogic
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+extension VolumeGroup {
+    /// The groups of this host's own orders, which have no home, and those of the domain.
+    package static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
+        guard let runner = try RunnerClient(paths) else { return [] }
+        return try DomainHosts(own: runner).groups() + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
+    }
+
+    /// Gives all members another home, in an epoch above all that any host has seen.
+    package func rehome(on host: String, _ hosts: DomainHosts) throws {
+        for order in try hosts.volumeView().orders(moving: self, to: host) { try hosts.send(order) }
+    }
+}
+
+extension DomainHosts {
+    package func volumeView() throws(CommandError) -> VolumeView {
+        let list: PlacedList = try placed()
+        let hosts: [Host] = try all()
+        var seen: [String: Int] = [:]
+        if !list.formerHosts.isEmpty || hosts.contains(where: { !$0.isAlive }) {
+            for host in (try? NodeQuery.hosts(runner.paths)) ?? [] {
+                seen[host.name] = Int(host.lastSeen.seconds)
+            }
+        }
+        return VolumeView(list, hosts: hosts, seen: seen, now: WallClock.now())
+    }
+
+    /// - Parameter isWanted: which of the workloads with a home count.
+    package func groups(where isWanted: (PlacedList.Work) -> Bool = { !$0.volumes.isEmpty })
+        throws(CommandError)
+        -> [VolumeGroup]
+    {
+        var members: [VolumeGroup.Member] = []
+        for work in try placed().works where (scope == .host || !work.home.isEmpty) && isWanted(work) {
+            guard case .run(let spec, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
+                continue
+            }
+            members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
+        }
+        return VolumeGroup.all(of: members)
+    }
+
+    /// - Parameter text: `shop/data`, or `data` where one namespace has it.
+    package func group(withVolume text: String) throws(CommandError) -> VolumeGroup {
+        let all = try groups()
+        let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
+        guard found.count == 1 else {
+            let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
+            throw CommandError(
+                found.isEmpty
+                    ? "no service of the domain has a volume \"\(text)\""
+                    : "\"\(text)\" means several volumes",
+                fix: names.isEmpty ? "see mesh volume list" : "there are \(names)")
+        }
+        return found[0]
+    }
+
+    /// Nil where this host takes no part in a domain.
+    package static func ofVolumes(_ paths: MeshPaths) -> DomainHosts? {
+        guard let hosts = DomainHosts.running(paths), (try? hosts.placed())?.isHeard == true else {
+            return nil
+        }
+        return hosts
+    }
+}

@@ -1,0 +1,77 @@
+// A volume on which no program may start, since it isn't the data that its service had, and the choices that a person has.
+
+import AgentLogic
+import HostSupport
+import Placement
+import Workloads
+
+package struct HeldVolume {
+    /// As `NAMESPACE/NAME`.
+    package let volume: String
+    package let hold: LineageRecord.Hold
+    private let location: String
+    /// Empty for a host that is alone.
+    private let home: String
+    private let copies: VolumeCopies
+
+    /// The first of these volumes that waits on their home.
+    package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
+        guard !volumes.isEmpty else { return nil }
+        let own: String = try hosts.placed().host
+        let isHere: Bool = home.isEmpty || home == own
+        let published: [String: LineageRecord]? =
+            isHere
+            ? nil
+            : try hosts.all().first { $0.hostStatus.host == home && $0.isAlive }?.hostStatus.details.lineages
+        let local = LineageRecords(paths: hosts.runner.paths)
+        let records = volumes.lazy.map { ($0, isHere ? local.record(of: $0) : published?[$0]) }
+        guard let (volume, record) = records.first(where: { $0.1?.hold != nil }), let record,
+            let hold = record.hold
+        else { return nil }
+        self.volume = volume
+        self.hold = hold
+        self.home = home
+        location = record.location
+        copies = try hosts.volumeView().copies(of: [volume], home: home)
+    }
+
+    private var copy: VolumeCopies.Copy? { copies.all.first { $0.held != nil } }
+
+    /// Whether no host has anything that the directory could be compared with.
+    package var isOnlyInstance: Bool { hold.host.isEmpty && hold.reason != .unreadable && copy == nil }
+
+    /// `shop/data on a is empty, and had files`
+    package var reason: String {
+        let subject: String =
+            volume + (location.isEmpty ? "" : " (\(location))") + (home.isEmpty ? "" : " on \(home)")
+        switch hold.reason {
+        case .missing:
+            return "\(subject) is missing"
+                + (copy == nil && !hold.host.isEmpty ? ", and was on \(hold.host)" : "")
+        case .foreign: return "\(subject) is another directory than the one that had its data"
+        case .older: return "\(subject) is older than it was"
+        case .emptied: return "\(subject) is empty, and had files"
+        case .behind: return "\(subject) lacks writes that \(hold.host) has"
+        case .unreadable: return "\(subject) can't be examined; the runner's log there has the reason"
+        }
+    }
+
+    package var advice: [String] {
+        let mount: [String] =
+            hold.reason == .behind
+            ? [] : ["if a disk isn't mounted, mount it, and the service goes on by itself"]
+        let accept: String =
+            hold.reason == .missing ? "to begin without data" : "to go on with the directory as it is"
+        guard let copy else {
+            return mount + [
+                "from a backup: mesh volume restore \(volume) FILE, or with --backup",
+                "\(accept): mesh volume accept \(volume)",
+            ]
+        }
+        let silence: String = copy.standing == .here ? "" : "once that host answers, "
+        return mount + [
+            "\(copy.host) has a copy, which \(copies.wording(of: copy)); \(silence)this goes on with it: mesh volume restore \(volume)",
+            "\(accept), and set that copy aside: mesh volume accept \(volume)",
+        ]
+    }
+}

@@ -1,0 +1,67 @@
+// This host's files of `LineageRecord`, from which the runner tells the other hosts.
+
+import Glibc
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct LineageRecords {
+    private let paths: MeshPaths
+
+    package init(paths: MeshPaths) { self.paths = paths }
+
+    package var all: [String: LineageRecord] {
+        var records: [String: LineageRecord] = [:]
+        for namespace in FileBytes.names(in: paths.lineageDirectory) {
+            for name in FileBytes.names(in: file(namespace)) where !name.hasPrefix(".") {
+                records["\(namespace)/\(name)"] = record(of: "\(namespace)/\(name)")
+            }
+        }
+        return records
+    }
+
+    /// - Parameter volume: as `NAMESPACE/NAME`.
+    package func record(of volume: String) -> LineageRecord? {
+        FileBytes.read(file(volume)).flatMap { try? LineageRecord(try CBOR(canonical: $0)) }
+    }
+
+    /// The lineages of those volumes that are in order.
+    package func lineages(of volumes: [String]) -> [String: Lineage] {
+        var lineages: [String: Lineage] = [:]
+        for volume in volumes {
+            if let record = record(of: volume), record.hold == nil { lineages[volume] = record.lineage }
+        }
+        return lineages
+    }
+
+    /// Runs `body` while no other process changes these volumes' records or markers.
+    package func locking<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
+        let directory: String = FilePath.directory(of: file(volume))
+        try? PrivateDirectory.make(directory, in: paths)
+        let lock = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        flock(lock, LOCK_EX)
+        return try body()
+    }
+
+    /// A record that exists needs no room, since data has to be able to leave a full disk.
+    package func write(_ record: LineageRecord, of volume: String) throws(CommandError) {
+        let path: String = file(volume)
+        let bytes: [UInt8] = record.item.encoded()
+        let directory: String = FilePath.directory(of: path)
+        try PrivateDirectory.make(directory, in: paths)
+        let draft = "\(directory)/.\(getpid())"
+        guard (try? FileBytes.replace(path, with: bytes, draft: draft)) == nil else { return }
+        guard FileBytes.replaceOrReuse(path, with: bytes), Durable.sync(path) else {
+            throw WriteFailure.unwritable(path)
+        }
+    }
+
+    func forget(_ volume: String) {
+        if unlink(file(volume)) == 0 { _ = Durable.syncName(file(volume)) }
+    }
+
+    private func file(_ volume: String) -> String { "\(paths.lineageDirectory)/\(volume)" }
+}

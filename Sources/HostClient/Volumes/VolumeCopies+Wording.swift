@@ -1,0 +1,36 @@
+// The ages of copies, as people read and type them.
+
+import AgentLogic
+import ConfigFiles
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+extension VolumeCopies {
+    static let anyAge = "any"
+
+    /// `was last in use 12m05s ago`, or `is 42s old`
+    package func wording(of copy: Copy) -> String {
+        if copy.held != nil { return "is \(Amount.duration(seconds: age(of: copy))) old" }
+        return age(of: copy).map { "was last in use \(Amount.duration(seconds: $0)) ago" }
+            ?? "was in use at a time that isn't known"
+    }
+
+    /// The age to type in order to accept a copy, rounded up so that it still holds some minutes later.
+    package func typedAge(of copy: Copy) -> String {
+        guard let age = age(of: copy) else { return VolumeCopies.anyAge }
+        if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
+        return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
+    }
+
+    /// Whether a copy is within the age that the user typed.
+    package func isAccepted(_ copy: Copy, by text: String) throws(CommandError) -> Bool {
+        // For an age that nobody knows.
+        if text == VolumeCopies.anyAge { return copy.usedAt == nil }
+        let duration = try PolicyGrammar.stated { () throws(ConfigurationError) in
+            try PolicyGrammar.duration(text)
+        }
+        return age(of: copy).map { $0 <= Int(duration.milliseconds / 1_000) } ?? false
+    }
+}

@@ -1,0 +1,141 @@
+// The identity and the history of one volume's content. Pure.
+//
+// Theory of operation
+//
+//   A name identifies no data: a disk may be empty, or set back to an image. So a volume has a random id, and its home makes a
+//   new point for everything that it sends. The point's epoch and number decide which instance runs. The history decides which
+//   one may be overwritten: only an ancestor. Numbers alone can't tell that, since a disk that was set back catches up.
+
+import Primitives
+
+package struct VolumePoint: Hashable, Sendable {
+    package var epoch: UInt64
+    package var number: UInt64
+    package var nonce: UInt64
+
+    package init(epoch: UInt64, number: UInt64, nonce: UInt64) {
+        self.epoch = epoch
+        self.number = number
+        self.nonce = nonce
+    }
+
+    package func isLower(than other: VolumePoint) -> Bool { (epoch, number) < (other.epoch, other.number) }
+}
+
+/// The value of the extended attribute on a volume's root, which ties the directory to its record.
+package struct VolumeMarker: Hashable, Sendable {
+    package static let attribute = "user.mesh.volume"
+
+    package var id: UInt64
+    package var point: VolumePoint
+
+    package init(id: UInt64, point: VolumePoint) {
+        self.id = id
+        self.point = point
+    }
+}
+
+package struct Lineage: Hashable, Sendable {
+    /// The points that another host may have.
+    package struct Holder: Hashable, Sendable {
+        package var confirmed: VolumePoint?
+        /// The latest offers, of which any may have arrived without its answer.
+        package var offered: [VolumePoint] = []
+
+        var points: [VolumePoint] { (confirmed.map { [$0] } ?? []) + offered }
+    }
+
+    package let id: UInt64
+    package var point: VolumePoint
+    package private(set) var history: [String: Holder] = [:]
+
+    package init(id: UInt64, point: VolumePoint) {
+        self.id = id
+        self.point = point
+    }
+
+    package var marker: VolumeMarker { VolumeMarker(id: id, point: point) }
+
+    /// Whether this content is the other one, or has come from it by writes.
+    package func descends(from other: Lineage) -> Bool {
+        id == other.id
+            && (point == other.point || history.values.contains { $0.points.contains(other.point) })
+    }
+
+    package mutating func advance(toEpoch epoch: UInt64 = 0, nonce: UInt64) {
+        point = VolumePoint(epoch: max(epoch, point.epoch), number: point.number + 1, nonce: nonce)
+    }
+
+    /// Notes an offer, which has to be on the disk before the offer leaves.
+    package mutating func offer(_ offered: VolumePoint, to host: String) {
+        var holder: Holder = history[host] ?? Holder()
+        holder.offered = Array((holder.offered + [offered]).suffix(Limits.lineageOffersMaximum))
+        history[host] = holder
+        guard history.count > Limits.lineageHoldersMaximum else { return }
+        func latest(_ name: String) -> (UInt64, String) { (history[name]?.points.last?.number ?? 0, name) }
+        if let oldest = history.keys.filter({ $0 != host }).min(by: { latest($0) < latest($1) }) {
+            history[oldest] = nil
+        }
+    }
+
+    /// Notes that a host has the point on its disk.
+    package mutating func confirm(_ held: VolumePoint, by host: String) {
+        guard let holder = history[host], holder.confirmed?.isLower(than: held) != false else { return }
+        history[host]?.confirmed = held
+    }
+}
+
+extension Limits {
+    /// A holder whose point has left the history sets its copy aside.
+    package static let lineageOffersMaximum = 4
+    package static let lineageHoldersMaximum = 16
+}
+
+// MARK: - Encoding
+
+extension VolumePoint {
+    var item: CBOR { .array([.unsigned(epoch), .unsigned(number), .unsigned(nonce)]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "volume point", atLeast: 3)
+        try self.init(
+            epoch: fields.unsigned(0, below: 1 << 62), number: fields.unsigned(1, below: 1 << 62),
+            nonce: fields.unsigned(2))
+    }
+}
+
+extension VolumeMarker {
+    package func encoded() -> [UInt8] { CBOR.array([.unsigned(id), point.item]).encoded() }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(array: try CBOR(canonical: bytes), of: "volume marker", atLeast: 2)
+        try self.init(id: fields.unsigned(0), point: VolumePoint(fields.item(1)))
+    }
+}
+
+extension Lineage {
+    package var item: CBOR {
+        let holders = CBOR.members(history) { .array([$0.confirmed?.item ?? .null] + $0.offered.map(\.item)) }
+        return .array([.unsigned(id), point.item, holders])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lineage", atLeast: 3)
+        try self.init(id: fields.unsigned(0), point: VolumePoint(fields.item(1)))
+        history = try fields.members(2, "history") { item in
+            guard let points = item.asArray, let first = points.first,
+                let offered = try? points.dropFirst().map(VolumePoint.init)
+            else { return nil }
+            return Holder(confirmed: try? VolumePoint(first), offered: offered)
+        }
+    }
+}
+
+extension [String: Lineage] {
+    package var item: CBOR { .members(self) { $0.item } }
+
+    /// Empty where the field is missing, as in the messages of earlier releases.
+    package init(_ fields: CBORFields, _ key: UInt64) throws(CBORError) {
+        self = fields.has(key) ? try fields.members(key, "lineages") { try? Lineage($0) } : [:]
+    }
+}

@@ -1,0 +1,61 @@
+// A volume that gets other content keeps its former one aside, under a name that no workload can mount.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Images
+import Placement
+import SystemIO
+import Workloads
+
+extension ManagedVolume {
+    /// `20261224-120300`
+    static var stamp: String {
+        let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
+        return "\(time.prefix(8))-\(time.dropFirst(8))"
+    }
+
+    /// Makes a directory the volume, in place of all others of its name, and keeps a former one aside.
+    ///
+    /// - Parameter lineage: that of the copy that it came from; nil for a backup, which begins a new one.
+    package func replace(by source: String, lineage: Lineage? = nil, _ paths: MeshPaths) throws {
+        let highest: UInt64 = VolumeExaminer.highestEpoch(of: title, paths)
+        let records = LineageRecords(paths: paths)
+        try records.locking(title) {
+            try setAside(paths)
+            try move(source, to: directory, paths)
+            try records.write(
+                LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max)), of: title)
+        }
+    }
+
+    func move(_ source: String, to location: String, _ paths: MeshPaths) throws {
+        let home = FilePath.directory(of: directory)
+        try PrivateDirectory.make(home, in: paths)
+        let run = try UserNamespaceRun.run(["mv", "-T", "--", source, location])
+        guard run.hasSucceeded else {
+            throw CommandError(
+                "\(title) can't be made: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "check the room on the disk")
+        }
+        for changed in [home, paths.volumesDirectory] { try DiskSpace.syncOne(changed) }
+    }
+
+    /// A free path such as `data@a-20261224-120300`.
+    ///
+    /// - Parameter host: the one that has written the content; nil for this one.
+    func placeAside(of host: String? = nil, _ paths: MeshPaths) -> String {
+        var location = "\(directory)@\(host ?? ImageHost.ownName(paths) ?? "here")-\(ManagedVolume.stamp)"
+        while FileStatus(location, followsLink: false) != nil { location += "+" }
+        return location
+    }
+
+    /// Of a link only the link is renamed, so a user's directory stays as it is.
+    func setAside(_ paths: MeshPaths) throws {
+        if FileStatus(directory, followsLink: false) != nil, case let location = placeAside(paths) {
+            guard rename(directory, location) == 0 else { throw DiskSpace.failure(location) }
+        }
+        VolumeRecords(paths: paths).forget(title)
+    }
+}

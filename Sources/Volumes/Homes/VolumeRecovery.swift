@@ -1,0 +1,126 @@
+// A person's decisions about a volume that waits, or that gets other content. They act at its home, on whichever manager they are typed.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import SystemIO
+import Workloads
+
+package enum VolumeRecovery {
+    /// Has a host take its directories of a group's volumes as they are.
+    package static func accept(
+        _ group: VolumeGroup, _ acceptance: HostMessage.Acceptance, on host: String, _ paths: MeshPaths
+    ) throws {
+        guard !host.isEmpty, host != ImageHost.ownName(paths) else {
+            return try VolumeExaminer(group, paths).accept(acceptance)
+        }
+        try CommandError.at(host) {
+            try HostLink(to: host, paths).ask(.accept(volume: group.volumes[0], acceptance))
+        }
+    }
+
+    /// The service goes on with the volumes that wait.
+    package static func accept(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
+        try accept(group, .held, on: group.home, hosts.runner.paths)
+        // The order may name a former machine of that name, which would hold up the next new volume.
+        let machine: UInt64? = try hosts.volumeView().status(of: group.home)?.details.machine
+        if hosts.scope == .domain, mayOperate(group, hosts),
+            group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
+        {
+            try group.rehome(on: group.home, hosts)
+        }
+    }
+
+    /// The group of a volume whose home answers; nil where it has no such home.
+    package static func living(_ volume: String, _ paths: MeshPaths) throws -> (VolumeGroup, DomainHosts)? {
+        guard let hosts = DomainHosts.ofVolumes(paths),
+            let group = try hosts.groups().first(where: { $0.volumes.contains(volume) }),
+            try HostDuty.isAlive(group.home, hosts)
+        else { return nil }
+        return (group, hosts)
+    }
+
+    /// Other content must not replace a volume under its programs.
+    package static func refuseRunning(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
+        guard !group.members.allSatisfy(\.isStopped),
+            try HeldVolume(among: group.volumes, home: group.home, hosts) == nil
+        else { return }
+        throw CommandError(
+            "\(group.volumes.joined(separator: ", ")) is in use by \(group.title) on \(group.home)",
+            fix: "mesh stop \(group.workloads.joined(separator: " ")) first")
+    }
+
+    /// The service goes on with its newest copy, on the host that has it. Its former home sets its volumes aside.
+    ///
+    /// - Returns: that copy.
+    package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
+        host: String, record: VolumeRecord
+    ) {
+        try refuseRunning(group, hosts)
+        guard mayOperate(group, hosts) else {
+            throw CommandError(
+                "this host has no operator's key for \(group.title)",
+                fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
+        }
+        let view: VolumeView = try hosts.volumeView()
+        guard
+            let copy = view.copies(of: group.volumes, home: group.home).all.first(where: { $0.held != nil }),
+            let held = copy.held
+        else {
+            throw CommandError(
+                "no host has a copy of \(group.volumes[0])",
+                fix: "name a file of mesh volume backup, or add --backup", exitCode: 64)
+        }
+        guard copy.standing == .here else {
+            throw CommandError(
+                "the newest copy is on \(copy.host), which doesn't answer",
+                fix: "bring that host back, or see mesh ps")
+        }
+        let paths: MeshPaths = hosts.runner.paths
+        guard copy.host == group.home || group.fixedMount == nil else {
+            throw CommandError(
+                "\(group.title) can't leave \(group.home), and the copy is on \(copy.host)",
+                fix: "take local: out of its file, or restore a backup")
+        }
+        try CommandError.at(copy.host) {
+            let link = try HostLink(to: copy.host, paths)
+            try link.ask(.prepare(volume: group.volumes[0]))
+            try link.ask(.adopt(volume: group.volumes[0], time: held.time))
+        }
+        try hosts.group(withVolume: group.volumes[0]).rehome(on: copy.host, hosts)
+        return (copy.host, held)
+    }
+
+    /// Lets the volumes that this host has just restored take effect.
+    ///
+    /// - Returns: lines for the user.
+    package static func afterRestore(of volume: String, _ paths: MeshPaths) throws -> [String] {
+        let own: String? = ImageHost.ownName(paths)
+        guard let group = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume) }) else {
+            return []
+        }
+        var lines: [String] = OriginDirectory.returnData(of: group, paths)
+        guard let own, group.home != own, let (_, hosts) = try living(volume, paths) else { return lines }
+        let view: VolumeView = try hosts.volumeView()
+        let isWhole: Bool = group.volumes.allSatisfy {
+            FileStatus(ManagedVolume($0, in: paths).directory) != nil
+        }
+        if isWhole, mayOperate(group, hosts), group.fixedMount == nil,
+            group.candidates(among: view.hosts).contains(own)
+        {
+            try group.rehome(on: own, hosts)
+            lines.append(
+                "\(group.title) goes on with it on \(own), and \(group.home) keeps its former data aside")
+        } else {
+            lines.append(
+                "warning: \(group.title) keeps its home \(group.home), and the data there; restore it on \(group.home) to replace that"
+            )
+        }
+        return lines
+    }
+
+    private static func mayOperate(_ group: VolumeGroup, _ hosts: DomainHosts) -> Bool {
+        group.members.allSatisfy { hosts.mayOperate($0.spec.workload) }
+    }
+}

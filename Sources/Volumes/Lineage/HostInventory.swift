@@ -1,0 +1,96 @@
+// The volumes and copies that a host has now, by its own word over a link. Its status may be older, and nobody has signed that.
+
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package enum HostInventory {
+    /// How long a host that has just booted waits for the answers.
+    private static let timeoutMilliseconds = 10_000
+    /// All services that start after a boot share one round of answers.
+    private static let freshSeconds = 15
+
+    /// A status with nothing but this host's records.
+    package static func own(_ paths: MeshPaths) -> HostStatus {
+        var status = HostStatus(host: ImageHost.ownName(paths) ?? "", begun: 0)
+        status.details.copiesVolumes = true
+        status.details.lineages = LineageRecords(paths: paths).all
+        status.details.volumeRecords = VolumeRecords(paths: paths).all.map { stored in
+            var record: VolumeRecord = stored
+            // Not every host may read these.
+            record.backups = VolumeRecord.Backups()
+            return record
+        }
+        status.volumes = Set(
+            ManagedVolume.all(in: paths).filter { !$0.name.contains("@") && FileStatus($0.directory) != nil }
+                .map(\.title))
+        return status
+    }
+
+    static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
+        let link = try HostLink(to: host, paths)
+        try link.send(.inventory)
+        guard let status = try? HostStatus(canonical: try link.answerBytes(within: HostLink.silenceSeconds)),
+            status.host == host
+        else { throw HostMessage.unexpected }
+        return status
+    }
+
+    /// Replaces the statuses of the hosts that answer in time.
+    ///
+    /// - Parameter holders: the hosts that are waited for. Others are asked once.
+    static func refreshing(_ statuses: [HostStatus], holders: Set<String>, own: String, _ paths: MeshPaths)
+        -> [HostStatus]
+    {
+        let directory: String = paths.runtime + "/inventories"
+        mkdir(directory, 0o700)
+        let lock = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        flock(lock, LOCK_EX)
+        let hosts: [String] = statuses.filter { $0.details.lineages != nil && $0.host != own }.map(\.host)
+        let stale: [String] = hosts.filter { host in
+            FileStatus("\(directory)/\(host)").map { abs(WallClock.now() - $0.modified) > freshSeconds }
+                ?? true
+        }
+        let deadline: Int = monotonicMilliseconds() + timeoutMilliseconds
+        var children: [pid_t] = stale.compactMap { host in
+            try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
+            return ChildProcess.fork(parentDeathSignal: SIGKILL) {
+                close(lock)
+                return store(
+                    host, in: directory, until: holders.contains(host) || holders.isEmpty ? deadline : 0,
+                    paths) ? 0 : 1
+            }
+        }
+        while !children.isEmpty, monotonicMilliseconds() < deadline {
+            usleep(20_000)
+            children.removeAll { ChildProcess.reapIfEnded($0) != nil }
+        }
+        for child in children { ChildProcess.killAndReap(child) }
+        // The silence of a host counts from now.
+        for host in stale { utimes("\(directory)/\(host)", nil) }
+        return statuses.map { status in
+            FileBytes.read("\(directory)/\(status.host)", limit: 16 << 20).flatMap {
+                try? HostStatus(canonical: $0)
+            } ?? status
+        }
+    }
+
+    private static func store(_ host: String, in directory: String, until deadline: Int, _ paths: MeshPaths)
+        -> Bool
+    {
+        repeat {
+            if let status = try? ask(host, paths) {
+                return
+                    (try? FileBytes.replace("\(directory)/\(host)", with: status.encoded(), isDurable: false))
+                    != nil
+            }
+            usleep(500_000)
+        } while monotonicMilliseconds() < deadline
+        return false
+    }
+}

@@ -1,0 +1,71 @@
+// Reads and writes the marker of a volume's directory. A directory of an image's user needs a process with that user's id.
+
+import AgentLogic
+import CLinuxShims
+import Glibc
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+
+package enum MarkerAttribute {
+    /// A hidden subcommand: `PATH` prints a sighting, and `PATH MARKER` writes one.
+    package static let subcommand = "volume-marker"
+
+    package static func run(_ words: [String]) -> Never {
+        guard let path = words.first else { exit(2) }
+        if words.count > 1 { exit([UInt8](hex: words[1]).map { set($0, at: path) } == true ? 0 : 1) }
+        guard let (marker, isEmpty) = read(path) else { exit(1) }
+        exit(FileBytes.write([isEmpty ? 1 : 0] + marker, to: STDOUT_FILENO) ? 0 : 1)
+    }
+
+    /// Nil where nothing is there. A single file has no marker, since editors replace it.
+    static func sighting(of path: String) throws(CommandError) -> VolumeGate.Sighting? {
+        guard let status = FileStatus(path) else {
+            guard errno != ENOENT, errno != ENOTDIR else { return nil }
+            throw CommandError(
+                "\(path) can't be read: \(errorText(errno))", fix: "check its disk and its permissions")
+        }
+        guard status.isDirectory else { return VolumeGate.Sighting(marker: nil, isEmpty: false) }
+        var found: (marker: [UInt8], isEmpty: Bool)? = read(path)
+        if found == nil, errno != EACCES {
+            throw CommandError("\(path) can't be read: \(errorText(errno))", fix: "check its disk")
+        }
+        if found == nil, let output = try inside([path]) {
+            found = (Array(output.dropFirst()), output.first == 1)
+        }
+        // A directory of another user of the host stays closed, and counts as filled.
+        return VolumeGate.Sighting(
+            marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
+            isEmpty: found?.isEmpty ?? false)
+    }
+
+    /// - Returns: false where the path takes no attributes.
+    static func write(_ marker: VolumeMarker, at path: String) -> Bool {
+        guard FileStatus(path)?.isDirectory == true else { return false }
+        if set(marker.encoded(), at: path) { return true }
+        return (errno == EACCES || errno == EPERM) && (try? inside([path, marker.encoded().hex])) != nil
+    }
+
+    private static func inside(_ words: [String]) throws(CommandError) -> [UInt8]? {
+        guard geteuid() != 0 else { return nil }
+        let run = try UserNamespaceRun.run([try ProgramSearch.installed(), subcommand] + words)
+        return run.hasSucceeded ? run.output : nil
+    }
+
+    private static func read(_ path: String) -> (marker: [UInt8], isEmpty: Bool)? {
+        guard let directory = opendir(path) else { return nil }
+        defer { closedir(directory) }
+        var value = [UInt8](repeating: 0, count: 128)
+        let count = mesh_get_attribute(dirfd(directory), VolumeMarker.attribute, &value, value.count)
+        // `.` and `..` are two of them.
+        let entries: Int = (0..<3).count { _ in readdir(directory) != nil }
+        return (Array(value.prefix(max(0, count))), entries < 3)
+    }
+
+    private static func set(_ value: [UInt8], at path: String) -> Bool {
+        // The dot follows a link.
+        mesh_set_attribute(path + "/.", VolumeMarker.attribute, value, value.count) == 0
+            && Durable.sync(path + "/.")
+    }
+}

@@ -1,0 +1,247 @@
+// Shows a home's volumes to the `VolumeGate`, and stores its decisions in their markers and records.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct VolumeExaminer {
+    private let requests: [VolumeExamination]
+    private let paths: MeshPaths
+    private let records: LineageRecords
+    private let own: String
+    private let epoch: UInt64
+
+    private var volumes: [String] { Set(requests.flatMap(\.volumes)).sorted() }
+    private var isAlone: Bool { requests[0].home.isEmpty }
+
+    package init(_ group: VolumeGroup, _ paths: MeshPaths) {
+        self.init(group.members.map { VolumeExamination($0.spec) }, paths)
+    }
+
+    private init(_ requests: [VolumeExamination], _ paths: MeshPaths) {
+        self.requests = requests
+        self.paths = paths
+        records = LineageRecords(paths: paths)
+        own = ImageHost.ownName(paths) ?? ""
+        epoch = requests.map(\.epoch).max() ?? 0
+    }
+
+    // MARK: For the runner
+
+    /// The hidden subcommand `VolumeExamination.subcommand`.
+    package static func run(_ words: [String]) -> Never {
+        guard let occasion = words.first.flatMap(VolumeExamination.Occasion.init),
+            let bytes = getenv(VolumeExamination.variableName).flatMap({ [UInt8](hex: String(cString: $0)) }),
+            let request = try? VolumeExamination(canonical: bytes)
+        else { exit(2) }
+        let examiner = VolumeExaminer([request], .current())
+        do {
+            switch occasion {
+            case .start, .firstStart:
+                if !examiner.admit(isFirst: occasion == .firstStart) { exit(VolumeExamination.heldCode) }
+            case .use: examiner.noteUse()
+            case .removal: try ImageVolumes.release(request, examiner.paths)
+            }
+        } catch {
+            AgentLog.write("the volumes of \(request.workload): \(CommandError(error))")
+            exit(1)
+        }
+        exit(0)
+    }
+
+    private func admit(isFirst: Bool) -> Bool {
+        let heard: [HostStatus]? = isAlone ? [] : statuses()
+        // Without the other hosts' statuses only a volume with a record is known to be this host's.
+        guard heard != nil || volumes.allSatisfy({ records.record(of: $0)?.lineage != nil }) else {
+            return false
+        }
+        var hosts: [HostStatus] = heard ?? []
+        let settled: [Lineage] = volumes.compactMap(records.record).filter { $0.chosenOver == nil }
+            .compactMap(\.lineage)
+        let holders = Set(settled.flatMap(\.history.keys))
+        // This host's statuses of the others may be as old as its disk.
+        if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
+            hosts = HostInventory.refreshing(hosts, holders: holders, own: own, paths)
+        }
+        let isInUse: Bool = !VolumeWriters(of: volumes, in: paths).launches.isEmpty
+        return examine(among: hosts, isInUse: isInUse, epoch: epoch, prepares: true).isEmpty
+    }
+
+    /// The order may name another home by now, so no epoch is taken from it.
+    private func noteUse() {
+        let isRunning: Bool = !VolumeWriters(of: volumes, in: paths).launches.isEmpty
+        // After an end, a volume without a record has been removed or set aside.
+        for volume in volumes
+        where isRunning || records.record(of: volume)?.chosenOver == nil && records.record(of: volume) != nil
+        {
+            _ = examine(volume, among: [], isInUse: true, epoch: nil, prepares: false)
+        }
+    }
+
+    // MARK: For the agent
+
+    /// Tests the volumes before a snapshot, and gives them their order's epoch.
+    package func verify(_ group: VolumeGroup) throws {
+        let isInUse: Bool = !VolumeWriters(of: volumes, in: paths).launches.isEmpty
+        let holds = examine(
+            among: isAlone ? [] : statuses() ?? [], isInUse: isInUse, epoch: epoch, prepares: false)
+        if let volume = holds.keys.min() {
+            throw CommandError(
+                "the directory of \(volume) isn't the data that \(group.title) had",
+                fix: isInUse ? "mesh restart \(group.workloads[0]) shows the choices" : "see mesh ps")
+        }
+        guard !isAlone else { return }
+        let stored = VolumeRecords(paths: paths)
+        for volume in group.volumes where FileStatus(ManagedVolume(volume, in: paths).directory) != nil {
+            guard stored.record(of: volume).map({ $0.epoch < epoch }) ?? true else { continue }
+            try stored.update(volume) { $0.epoch = epoch }
+        }
+    }
+
+    /// Takes the directories as they are, so that their programs start.
+    package func accept(_ acceptance: HostMessage.Acceptance) throws {
+        for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
+            let managed = ManagedVolume(volume, in: paths)
+            try records.locking(volume) {
+                let stored: LineageRecord? = records.record(of: volume)
+                let origin: String? = acceptance == .empty ? nil : self.origin(of: managed, stored)
+                let gate = VolumeGate(sighting: try MarkerAttribute.sighting(of: origin ?? managed.directory))
+                var record: LineageRecord = gate.accept(
+                    stored, over: max(epoch, VolumeExaminer.highestEpoch(of: volume, paths)),
+                    nonce: .random(in: 0 ... .max))
+                record.location = origin ?? (stored?.location ?? "")
+                if let origin { try OriginDirectory.link(managed, to: origin, paths) }
+                try records.write(record, of: volume)
+            }
+        }
+    }
+
+    /// The highest epoch of a volume that this host knows of.
+    static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
+        let stored: UInt64 = VolumeGroup.highestEpoch(of: [volume], [HostInventory.own(paths)])
+        guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView() else {
+            return stored
+        }
+        let ordered: [UInt64] = view.list.works.filter { $0.volumes.contains(volume) }.map(
+            \.placement.data.epoch)
+        let all: [HostStatus] = view.hosts.map(\.hostStatus) + view.list.formerStatuses
+        return max(stored, ordered.max() ?? 0, VolumeGroup.highestEpoch(of: [volume], all))
+    }
+
+    // MARK: One volume
+
+    private func statuses() -> [HostStatus]? {
+        (try? DomainHosts.ofVolumes(paths)?.all())?.map(\.hostStatus).filter { $0.host != own }
+    }
+
+    private func examine(among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool) -> [String:
+        LineageRecord.Hold]
+    {
+        var holds: [String: LineageRecord.Hold] = [:]
+        let all: [HostStatus] = isAlone ? [] : hosts + [HostInventory.own(paths)]
+        for volume in volumes {
+            holds[volume] = examine(
+                volume, among: all, isInUse: isInUse, epoch: epoch, prepares: prepares)
+        }
+        return holds
+    }
+
+    /// - Parameter prepares: whether a bind gets its directory, since its program is about to start.
+    private func examine(
+        _ volume: String, among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool
+    )
+        -> LineageRecord.Hold?
+    {
+        let managed = ManagedVolume(volume, in: paths)
+        return records.locking(volume) {
+            let stored: LineageRecord? = records.record(of: volume)
+            var record: LineageRecord
+            do {
+                if stored?.isMade != true { try adoptImageVolume(managed, isInUse: isInUse) }
+                let origin: String? = origin(of: managed, stored)
+                var gate = try gate(of: managed, at: origin, stored)
+                gate.others = VolumeInstance.all(of: volume, on: hosts, besides: own)
+                gate.isInUse = isInUse
+                gate.epoch = epoch
+                record = gate.examine(stored, nonce: .random(in: 0 ... .max))
+                if record.hold == nil, gate.sighting == nil, !prepares { return nil }
+                if record.hold == nil {
+                    try settle(managed, &record, origin: origin, isThere: gate.sighting != nil)
+                }
+            } catch {
+                AgentLog.write("\(volume): \(CommandError(error))")
+                record = stored ?? LineageRecord()
+                record.hold = LineageRecord.Hold(.unreadable)
+            }
+            // A program that runs keeps its directory. Its next start decides.
+            if let hold = record.hold, isInUse, !prepares { return hold }
+            // A full disk keeps no service from its data.
+            if record != stored { try? records.write(record, of: volume) }
+            return record.hold
+        }
+    }
+
+    private func mount(of volume: ManagedVolume) -> Mount? {
+        requests.flatMap(\.mounts).first { $0.volume == volume.name }
+    }
+
+    private func gate(of volume: ManagedVolume, at origin: String?, _ stored: LineageRecord?) throws
+        -> VolumeGate
+    {
+        var gate = VolumeGate(sighting: try MarkerAttribute.sighting(of: origin ?? volume.directory))
+        let first: Mount.Origin? = mount(of: volume)?.origin
+        gate.wasHere =
+            VolumeRecords(paths: paths).record(of: volume.title).map { !isAlone || $0.backups.time > 0 }
+            == true
+            || origin == nil && FileStatus(volume.directory, followsLink: false) != nil
+            || !isAlone && first != nil && first?.host != own
+        let machine: UInt64? = FileBytes.text(paths.machineFile).flatMap { UInt64($0) }
+        gate.isOtherMachine =
+            !isAlone && requests.contains { $0.homeMachine != 0 && $0.homeMachine != machine }
+        return gate
+    }
+
+    /// The user's directory that is to become the volume, or to be linked again; nil where the volume's own path counts.
+    private func origin(of volume: ManagedVolume, _ stored: LineageRecord?) -> String? {
+        let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
+        guard let origin = mount(of: volume)?.origin, isAlone || origin.host == own, entry?.isLink != false,
+            stored?.lineage == nil || stored?.location.isEmpty == false,
+            !origin.isOptional || entry != nil || FileStatus(origin.path) != nil
+        else { return nil }
+        return origin.path
+    }
+
+    private func adoptImageVolume(_ volume: ManagedVolume, isInUse: Bool) throws {
+        for request in requests {
+            guard let mount = request.mounts.first(where: { $0.volume == volume.name && $0.source == .image })
+            else { continue }
+            try ImageVolumes.adopt(
+                volume, at: mount.target, of: request.workload, program: mount.program, isInUse: isInUse,
+                paths)
+        }
+    }
+
+    /// Gives a volume that has passed its directory, its link and its marker.
+    private func settle(
+        _ volume: ManagedVolume, _ record: inout LineageRecord, origin: String?, isThere: Bool
+    ) throws {
+        if let origin {
+            try OriginDirectory.link(volume, to: origin, paths)
+            record.location = origin
+        }
+        // The launcher fills any other new volume from the image.
+        if !isThere, mount(of: volume)?.path != nil {
+            try OriginDirectory.make(origin ?? volume.directory, paths)
+            record.isMade = true
+        }
+        if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: volume.directory) {
+            record.marked = marker.point
+        }
+    }
+}

@@ -1,0 +1,62 @@
+// A home's part in the lineage of volumes that it sends: first the marker, then the record, and only then the offer.
+
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+struct VolumePoints {
+    private let volumes: [String]
+    private let paths: MeshPaths
+    private let records: LineageRecords
+    /// The points of the content that is being sent; made at its first offer.
+    private var points: [String: VolumePoint] = [:]
+
+    init(of volumes: [String], _ paths: MeshPaths) {
+        self.volumes = volumes
+        self.paths = paths
+        records = LineageRecords(paths: paths)
+    }
+
+    /// - Parameter marks: false for PostgreSQL's log, whose batches come too often for a marker each.
+    /// - Returns: the lineages to send.
+    mutating func offer(to host: String, marks: Bool = true) throws -> [String: Lineage] {
+        var offered: [String: Lineage] = [:]
+        for volume in volumes {
+            let known: VolumePoint? = points[volume]
+            offered[volume] = try records.locking(volume) { () throws -> Lineage in
+                guard var record = records.record(of: volume), record.hold == nil,
+                    var lineage = record.lineage
+                else {
+                    throw CommandError("\(volume) has been replaced meanwhile", fix: "see mesh ps")
+                }
+                if known == nil {
+                    lineage.advance(nonce: .random(in: 0 ... .max))
+                    if marks,
+                        MarkerAttribute.write(lineage.marker, at: ManagedVolume(volume, in: paths).directory)
+                    {
+                        record.marked = lineage.point
+                    }
+                }
+                lineage.offer(known ?? lineage.point, to: host)
+                record.lineage = lineage
+                try records.write(record, of: volume)
+                lineage.point = known ?? lineage.point
+                return lineage
+            }
+            points[volume] = offered[volume]?.point
+        }
+        return offered
+    }
+
+    /// An offer that isn't confirmed stays in the history for a few more, so a failure here costs nothing yet.
+    func confirm(by host: String) {
+        for (volume, point) in points {
+            records.locking(volume) {
+                guard var record = records.record(of: volume) else { return }
+                record.lineage?.confirm(point, by: host)
+                try? records.write(record, of: volume)
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+// Tells users which of their directories are out of use, and where the data of those binds is.
+
+import AgentLogic
+import HostClient
+import Identity
+import Placement
+import Workloads
+
+package enum MovedBinds {
+    /// - Parameter names: nil for all workloads.
+    package static func lines(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
+        guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
+            let groups = try? hosts.groups()
+        else { return [] }
+        var lines: Set<String> = []
+        for group in groups
+        where names.map({ group.members.map(\.spec.workload).contains(where: $0.contains) }) ?? true {
+            for mount in group.mounts where mount.isRedirected {
+                let volume = "\(group.namespace)/\(mount.volume)"
+                guard let origin = mount.origin,
+                    let record = view.status(of: group.home)?.details.lineages?[volume],
+                    record.isMade, record.location.isEmpty
+                else { continue }
+                let wayBack: String =
+                    origin.isOptional ? "" : "; mesh volume move \(volume) \(origin.host) brings it back"
+                let unused: String =
+                    origin.isOptional
+                    ? mount.path.map { String($0.dropLast(mount.subpath.count)) } ?? ""
+                    : "\(origin.path) on \(origin.host)"
+                lines.insert(
+                    "\(unused) is out of use: its data is in the volume \(volume) on \(group.home)\(wayBack)")
+            }
+        }
+        return lines.sorted()
+    }
+}

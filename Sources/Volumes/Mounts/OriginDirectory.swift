@@ -1,0 +1,99 @@
+// The user's directory of a bind. While it holds the data, the volume is a link to it. mesh never deletes or overwrites it.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Images
+import Placement
+import SystemIO
+import Workloads
+
+package enum OriginDirectory {
+    static func link(_ volume: ManagedVolume, to path: String, _ paths: MeshPaths) throws {
+        guard volume.linkTarget != path else { return }
+        let parent: String = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(parent, in: paths)
+        let draft = "\(parent)/.link.\(getpid())"
+        unlink(draft)
+        guard symlink(path, draft) == 0, Durable.rename(draft, to: volume.directory) else {
+            throw DiskSpace.failure(volume.directory)
+        }
+    }
+
+    /// Makes the directory of a new bind, as docker does.
+    package static func make(_ path: String, _ paths: MeshPaths) throws {
+        if path.isWithin(path: paths.volumesDirectory) {
+            try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
+        }
+        let former = umask(0o022)
+        defer { umask(former) }
+        do { try Directory.make(path, mode: 0o755, parentMode: 0o755) } catch {
+            throw WriteFailure.unwritable(error.path, code: error.code)
+        }
+    }
+
+    /// Puts the data of a group's binds that began on this host back at their paths.
+    ///
+    /// - Returns: a line for each.
+    package static func returnData(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
+        let own: String? = ImageHost.ownName(paths)
+        var origins: [String: String] = [:]
+        for mount in group.mounts
+        where mount.role == .data && (group.home.isEmpty || mount.origin?.host == own) {
+            origins["\(group.namespace)/\(mount.volume)"] = mount.origin?.path
+        }
+        return origins.sorted { $0.key < $1.key }.compactMap { title, path in
+            let volume = ManagedVolume(title, in: paths)
+            do { return try put(volume, at: path, paths) } catch {
+                return "the data of \(path) stays in \(volume.directory): \(CommandError(error).what)"
+            }
+        }
+    }
+
+    /// Puts a volume that no program uses at a path, and renames the directory that is there.
+    ///
+    /// - Returns: a line about it; nil where the volume is a link already, or missing.
+    package static func put(_ volume: ManagedVolume, at path: String, _ paths: MeshPaths) throws -> String? {
+        guard FileStatus(volume.directory, followsLink: false)?.isLink == false else { return nil }
+        guard VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty else {
+            throw CommandError("a program uses it", fix: "stop it first")
+        }
+        // The user's own link may lead to a larger disk.
+        let real: String = FilePath.resolved(path)
+        var stale = "\(real).mesh-\(ManagedVolume.stamp)"
+        while FileStatus(stale, followsLink: false) != nil || FileStatus(stale + ".new") != nil {
+            stale += "+"
+        }
+        let records = LineageRecords(paths: paths)
+        try records.locking(volume.title) {
+            let run = try UserNamespaceRun.run(["sh", "-c", script, "sh", volume.directory, real, stale])
+            guard run.hasSucceeded else {
+                throw CommandError(ImageToolErrors.lastOutput(run.errorOutput), fix: "")
+            }
+            try link(volume, to: path, paths)
+            var record: LineageRecord = records.record(of: volume.title) ?? LineageRecord()
+            record.location = path
+            // Another file system may have dropped the marker.
+            record.marked = nil
+            try records.write(record, of: volume.title)
+        }
+        guard FileStatus(stale, followsLink: false) != nil else { return "the data is at \(path) again" }
+        for aside in ManagedVolume.all(in: paths)
+        where aside.title.hasPrefix(volume.title + "@") && aside.linkTarget == path {
+            try? link(aside, to: stale, paths)
+        }
+        return "the data is at \(path) again; the directory that was there is \(stale) now"
+    }
+
+    /// Moves `$1` to `$2`, after `$2` has become `$3`. A mount point can't be renamed, and is found out before anything is copied.
+    private static let script = """
+        set -e
+        if [ -e "$2" ]; then mv -T -- "$2" "$3"; mv -T -- "$3" "$2"; fi
+        if ! mv -T -- "$1" "$3.new"; then [ ! -e "$1" ] || rm -rf -- "$3.new"; exit 1; fi
+        sync -f "$3.new"
+        [ ! -e "$2" ] || mv -T -- "$2" "$3"
+        mv -T -- "$3.new" "$2"
+        sync -f "$2"
+        """
+}

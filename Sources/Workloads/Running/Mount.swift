@@ -1,0 +1,210 @@
+// A mount of a workload with its role, which decides where the workload may run, and what is copied, moved and backed up.
+
+import Identity
+import Primitives
+
+package struct Mount: Hashable, Sendable {
+    package enum Role: String, Sendable {
+        /// The content has one home, and is copied, moved and backed up.
+        case data
+        /// The content has one home, which it never leaves.
+        case local
+        /// The content is data, and stays on its home until all hosts have a release that moves such mounts.
+        case pinned
+        /// All hosts see the same files there, so the workload runs wherever the path exists.
+        case shared
+        /// The content may begin empty anywhere.
+        case scratch
+        /// Each instance has its own content.
+        case instance
+        /// Each host has its own content.
+        case host
+        /// A read-only file, which travels in the order.
+        case carried
+    }
+
+    package enum Source: Hashable, Sendable {
+        case named(String)
+        /// A whole path of the applying host.
+        case path(String)
+        /// A `VOLUME` of the image.
+        case image
+    }
+
+    /// The host and the directory where a bind's data began.
+    package struct Origin: Hashable, Sendable {
+        /// Empty until the workload has a home.
+        package var host: String
+        package var path: String
+        /// Whether the data begins in mesh's own directory if that host lacks the path.
+        package var isOptional = false
+
+        package init(host: String, path: String) {
+            self.host = host
+            self.path = path
+        }
+    }
+
+    /// Empty for the workload's first image.
+    package var program: String
+    package var source: Source
+    package var target: String
+    package var isReadOnly: Bool
+    package var role = Role.data
+    /// The name of the volume that holds its data; empty for other roles.
+    package var volume = ""
+    /// The mount's directory inside that volume, with a leading slash; empty for the whole volume.
+    package var subpath = ""
+    /// Nil where no directory of a host is to be taken for the data.
+    package var origin: Origin?
+
+    package init(_ source: Source, at target: String, isReadOnly: Bool = false, program: String = "") {
+        self.program = program
+        self.source = source
+        self.target = target
+        self.isReadOnly = isReadOnly
+    }
+
+    package var path: String? { if case .path(let path) = source { path } else { nil } }
+    package var isNamed: Bool { if case .named = source { true } else { false } }
+    /// Whether the launcher has to be told the volume, since the config doesn't name it.
+    package var isRedirected: Bool { role == .data && !isNamed }
+    /// Whether the mount keeps its workload on one host.
+    package var isFixed: Bool { role == .local || role == .pinned }
+
+    /// Whether an order has to state the role. Without a statement a named volume is data, and a path has to exist.
+    package var isStated: Bool {
+        switch role {
+        case .data: !isNamed
+        case .local, .pinned, .shared, .scratch: true
+        case .instance, .host, .carried: false
+        }
+    }
+
+    package var wording: String {
+        switch source {
+        case .named(let name): "the volume \(name)"
+        case .path(let path): path
+        case .image: "its image's volume at \(target)"
+        }
+    }
+}
+
+extension Mount {
+    package var item: CBOR {
+        let source: CBOR =
+            switch source {
+            case .named(let name): .array([.unsigned(0), .text(name)])
+            case .path(let path): .array([.unsigned(1), .text(path)])
+            case .image: .array([.unsigned(2)])
+            }
+        return .array([
+            .text(program), source, .text(target), .bool(isReadOnly), .text(role.rawValue), .text(volume),
+            .text(subpath),
+            origin.map { .array([.text($0.host), .text($0.path), .bool($0.isOptional)]) } ?? .null,
+        ])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "mount", atLeast: 8)
+        let parts = try CBORFields(array: fields[1], of: "mount's source")
+        let source: Source =
+            switch try parts.unsigned(0) {
+            case 0: .named(try parts.text(1))
+            case 1: .path(try parts.text(1))
+            default: .image
+            }
+        try self.init(source, at: fields.text(2), isReadOnly: fields.bool(3), program: fields.text(0))
+        // A later release's role keeps the workload where it is.
+        role = Role(rawValue: try fields.text(4)) ?? .local
+        volume = try fields.text(5)
+        subpath = try fields.text(6)
+        // Both become parts of paths.
+        try fields.require(
+            role != .data || (try? ConfigurationGrammar.volumeName(volume)) == volume, "volume")
+        try fields.require(
+            subpath.isEmpty || subpath.hasPrefix("/") && !subpath.split(separator: "/").contains(".."),
+            "subpath")
+        guard let pair = try? CBORFields(array: fields[7]) else { return }
+        origin = try Origin(host: pair.text(0), path: pair.text(1))
+        origin?.isOptional = pair.isTrue(2)
+    }
+}
+
+extension [Mount] {
+    /// The variable that tells `mesh-launch` which volumes stand for binds and for volumes of images.
+    package static let variableName = "MESH_MOUNTS"
+
+    /// `NAME=value`; nil where the config says all.
+    package var variable: String? {
+        let redirected: [Mount] = filter(\.isRedirected)
+        guard !redirected.isEmpty else { return nil }
+        return "\(Self.variableName)=\(CBOR.array(redirected.map(\.item)).encoded().hex)"
+    }
+
+    package init?(variable value: String) {
+        guard let bytes = [UInt8](hex: value), let items = try? CBOR(canonical: bytes).asArray,
+            let mounts = try? items.map(Mount.init)
+        else { return nil }
+        self = mounts
+    }
+}
+
+extension WorkloadConfiguration {
+    /// Its images, each with the name by which a `Mount` knows its program.
+    package var programImages: [(program: String, image: ImageSettings)] {
+        let first: WorkloadProgram? = leader
+        let all: [(program: String, image: ImageSettings)] =
+            [("", image)] + programs.map { ($0.name == first?.name ? "" : $0.name, $0.image) }
+        return all.filter { !$0.image.name.isEmpty }
+    }
+}
+
+extension WorkloadSpec {
+    /// The volumes that have a lineage. Those that mesh writes from secrets and configs have none.
+    package var dataVolumes: [String] {
+        let generated: [String] = volumes.filter {
+            GeneratedVolume.isName(String($0.dropFirst(workload.namespace.count + 1)))
+        }
+        let written: [String] = generated.isEmpty ? [] : typed?.writtenVolumes ?? []
+        return Set(volumes.filter { !generated.contains($0) || written.contains($0) }).sorted()
+    }
+
+    /// Whether a host needs this path to run the workload. The data of a bind brings its own directory.
+    package func needs(path: String) -> Bool {
+        !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch) }
+    }
+
+    /// Lets a version that comes back run on the present home. One from before there were roles gets those of the later version,
+    /// so that it finds data that has moved since.
+    package mutating func continueHome(of later: WorkloadSpec) {
+        placement.home = later.placement.home
+        placement.data.epoch = later.placement.data.epoch
+        placement.data.homeMachine = later.placement.data.homeMachine
+        guard mounts.isEmpty, let images = typed?.programImages else { return }
+        mounts = later.mounts.filter { mount in
+            guard let image = images.first(where: { $0.program == mount.program })?.image else {
+                return false
+            }
+            let volume: Volume? = image.volumes.first { $0.target == mount.target }
+            switch (mount.source, volume?.source) {
+            case (.image, nil): return true
+            case (.path(let whole), .path(let path)?): return whole == path
+            default: return false
+            }
+        }
+        volumes += mounts.filter(\.isRedirected).map { title(ofVolume: $0.volume) }.filter {
+            !volumes.contains($0)
+        }
+        if !mounts.isEmpty, later.placement.isExclusive { placement.isExclusive = true }
+    }
+}
+
+extension String {
+    /// Whether this path is the other one, or lies below it.
+    package func isWithin(path other: String) -> Bool {
+        self == other || hasPrefix(other == "/" ? other : other + "/")
+    }
+
+    package func overlaps(path other: String) -> Bool { isWithin(path: other) || other.isWithin(path: self) }
+}

@@ -1,0 +1,118 @@
+// Binds and the volumes of images are data like named volumes, and a user's directory is never deleted or overwritten.
+
+import Foundation
+import Testing
+
+@Suite("Data in binds and in the volumes of images", .scheduled(.long))
+struct BindTests {
+    private static let project = """
+        x-mesh: {copies: 2}
+        services:
+          db: {\(DataHosts.idle), volumes: ['./data:/db', './app.conf:/app.conf', '/srv/media:/media']}
+          web: {\(DataHosts.idle), volumes: ['./data/sub:/sub:ro']}
+          cache: {\(DataHosts.declaring), user: www-data}
+          proxy: {\(DataHosts.idle)}
+        """
+    private static let write =
+        "for file in /db/rows /db/sub/rows /app.conf /media/rows; do echo $0 >>$file; done"
+    private static let read = "echo $(busybox cat /db/rows /app.conf /media/rows)"
+
+    @Test(
+        "one line at the top protects all data of a file: it is copied, moves, returns to its path, and outlives its host",
+        arguments: Starter.allCases)
+    func wholeFile(_ starter: Starter) async throws {
+        try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let site = try await DataHosts(hosts)
+            func write(_ row: String) async throws {
+                try await site.inside("db", Self.write.replacingOccurrences(of: "$0", with: row), from: c)
+            }
+            try await site.shell(a, "mkdir -p data/sub; : >app.conf")
+            try a.mesh.write("name: p\n\(Self.project)\n", to: "compose.yaml")
+            let plan = try await site.type(a, "plan")
+            #expect(plan.contains("with 2 copies; add :ro to let it travel"), "\(plan)")
+            #expect(plan.contains("as the volume cache_data, with 2 copies; add scratch:"), "\(plan)")
+
+            let applied = try await site.apply(Self.project, on: a)
+            #expect(applied.contains("p/db: runs on a") && applied.contains("p/web: runs on a"), "\(applied)")
+            #expect(
+                applied.contains("/srv/media isn't on any host") && !applied.contains("warning"), "\(applied)"
+            )
+            try await write("1")
+            try await site.inside("cache", "echo cached >/data/rows; busybox chmod 700 /data", from: a)
+            try await site.shell(b, "mkdir /srv/media; echo other >/srv/media/rows")
+
+            let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
+            try await site.type(c, "volume", "move", volume, "b")
+            try await write("2")
+            #expect(try await site.inside("db", Self.read, from: a) == "1 2 1 2 1 2")
+            #expect(try await site.inside("web", "echo $(busybox cat /sub/rows)", from: a) == "1 2")
+            #expect(try await site.shell(a, "echo $(cat data/rows app.conf /srv/media/rows)") == "1 1 1")
+            #expect(try await site.shell(b, "cat /srv/media/rows") == "other")
+            try await eventually("the unused directory to be told") {
+                try await site.type(a, "volume", "list").contains("/srv/media on a is out of use")
+            }
+            // Another checkout of the project means the same data.
+            try await site.shell(c, ": >app.conf")
+            try await site.apply(Self.project, on: c)
+            #expect(try await site.inside("db", Self.read, from: a) == "1 2 1 2 1 2")
+
+            let back = try await site.type(b, "volume", "move", volume, "a")
+            #expect(back.contains("the data is at /srv/media again"), "\(back)")
+            try await write("3")
+            #expect(try await site.shell(a, "echo $(cat data/rows app.conf)") == "1 2 3 1 2 3")
+            #expect(try await site.shell(a, "echo $(cat data.mesh-*/rows app.conf.mesh-*)") == "1 1")
+
+            let cache = try await site.home(of: "cache", a)
+            if cache.name != "a" { try await site.type(b, "volume", "move", "p/cache_data", "a") }
+            try await site.copy("db", from: b)
+            try await site.copy("cache", from: b)
+            await a.stopHard()
+            let screen = try await site.screen(b, with: "p/db waits")
+            try await site.follow("mesh hosts drain a --off", on: screen, at: b)
+            #expect(try await site.inside("db", Self.read, from: b) == "1 2 3 1 2 3 1 2 3")
+            #expect(try await site.inside("cache", "busybox cat /data/rows", from: b) == "cached")
+        }
+    }
+
+    @Test(
+        "on one host a bind that has lost its files waits, and one that is reset after mesh rm begins again")
+    func oneHost() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let site = try await DataHosts(hosts)
+            let project = "services:\n  db: {\(DataHosts.idle), volumes: ['./data:/db']}"
+            try await site.apply(project, on: a)
+            try await site.inside("db", "echo 1 >/db/rows", from: a)
+            try await site.type(
+                a, "volume", "backup", try #require(try await site.volume(of: "db", a)["volume"].text),
+                "db.tar")
+
+            await a.stopHard()
+            try await site.shell(a, "mv data disk; mkdir data")
+            try await a.boot()
+            _ = try await site.screen(a, with: "is another directory than the one that had its data")
+            #expect(try await a.mesh("check").ending == .exited(1))
+            try await site.shell(a, "rmdir data; mv disk data")
+            #expect(
+                try await site.inside("db", "echo 2 >>/db/rows; echo $(busybox cat /db/rows)", from: a)
+                    == "1 2")
+
+            let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
+            try await site.type(a, "stop", "p/db")
+            try await site.type(a, "volume", "restore", volume, "db.tar")
+            try await site.apply(project, on: a)
+            #expect(try await site.inside("db", "busybox cat /db/rows", from: a) == "1")
+            #expect(try await site.shell(a, "echo $(cat data/rows data.mesh-*/rows)") == "1 1 2")
+
+            let renamed = try await site.apply(
+                project.replacingOccurrences(of: "  db:", with: "  store:"), on: a)
+            #expect(renamed.contains("p/db is stopped, since the file no longer names it"), "\(renamed)")
+            try await site.type(a, "rm", "p/db", "p/store")
+            try await site.shell(a, "rm -r data")
+            let fresh = try await site.apply(project, on: a)
+            #expect(fresh.contains("it has no copy, and p/db begins with what is there"), "\(fresh)")
+            #expect(try await site.inside("db", "busybox ls -A /db", from: a) == "")
+        }
+    }
+}

@@ -1,0 +1,97 @@
+// A home that comes back with older data, or none, starts nothing and overwrites nothing.
+
+import Foundation
+import Testing
+
+@Suite("Homes that come back with other data", .scheduled(.long))
+struct LineageTests {
+    private static let read = "echo $(busybox cat /db/rows)"
+
+    private func project(_ settings: String, _ source: String) -> String {
+        "x-mesh: {\(settings)}\nvolumes: {data: {}}\nservices:\n  db: {\(DataHosts.idle), volumes: ['\(source):/db']}"
+    }
+
+    @Test(
+        "a home that is set back to an image, or emptied, waits, and both commands on the screen work on another manager"
+    )
+    func olderDisk() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let a = hosts[0]
+            let site = try await DataHosts(hosts)
+            try await site.apply(project("copies: 2", "./data"), on: a)
+            try await site.inside("db", "echo 1 >/db/rows", from: a)
+            try await site.copy("db", from: a)
+            let image = try await a.saveDisk()
+            try await a.boot()
+            try await site.inside("db", "echo 2 >>/db/rows", from: a)
+            let holder = try await site.copy("db", from: a)
+            let third = try #require(hosts.first { $0.name != "a" && $0.name != holder.name })
+
+            try await a.setBack(to: image)
+            try await a.boot()
+            let screen = try await site.screen(third, with: "lacks writes that \(holder.name) has")
+            #expect(try await third.mesh("check").ending == .exited(1))
+            try await site.follow("mesh volume restore", on: screen, at: third)
+            #expect(try await site.inside("db", Self.read, from: third) == "1 2")
+            #expect(try await site.shell(a, "cat data/rows") == "1")
+
+            try await site.awaitAll()
+            let next = try await site.copy("db", from: third)
+            await holder.stopHard()
+            try await site.shell(
+                holder,
+                "cd \(holder.mesh.state)/volumes/p; for name in bind-*; do rm -r $name; mkdir $name; done")
+            try await holder.boot()
+            let empty = try await site.screen(third, with: "is another directory")
+            try await site.follow("mesh volume accept", on: empty, at: third)
+            #expect(try await site.inside("db", "busybox ls -A /db", from: third) == "")
+            try await eventually("the copy to be set aside", within: DataHosts.slow) {
+                _ = try await site.outcome(
+                    third, ["volume", "copy", try await site.volume(of: "db", third)["volume"].text ?? ""])
+                return site.rowsAside(on: next).contains("1\n2\n")
+            }
+        }
+    }
+
+    @Test("a home that boots older while its holder is off runs, and the holder sets its newer copy aside")
+    func silentHolder() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            let site = try await DataHosts(hosts)
+            try await site.apply(project("copies: 2", "./data"), on: a)
+            try await site.inside("db", "echo 1 >/db/rows", from: a)
+            let image = try await a.saveDisk()
+            try await a.boot()
+            try await site.inside("db", "echo 2 >>/db/rows", from: a)
+            try await site.copy("db", from: a)
+
+            await b.stopHard()
+            try await a.setBack(to: image)
+            try await a.boot()
+            #expect(try await site.inside("db", "echo 3 >>/db/rows; " + Self.read, from: a) == "1 3")
+            try await b.boot()
+            try await site.copy("db", from: a)
+            #expect(site.rowsAside(on: b) == ["1\n2\n"])
+            #expect(try await a.mesh("check").output.contains("on b is set aside"))
+        }
+    }
+
+    @Test("under takeover, a home whose disk is missing lets another host go on")
+    func takeover() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let site = try await DataHosts(hosts)
+            try await site.apply(project("takeover: yes", "data"), on: hosts[0])
+            try await site.inside("db", "echo 1 >/db/rows", from: hosts[0])
+            let home = try await site.home(of: "db", hosts[0])
+            let holder = try await site.copy("db", from: home)
+            try await eventually("a takeover to be ready", within: DataHosts.slow) {
+                try await site.type(holder, "volume", "list").contains("takes over if")
+            }
+            await home.stopHard()
+            try await site.shell(home, "rm -r \(home.mesh.state)/volumes")
+            try await home.boot()
+            #expect(try await site.inside("db", Self.read, from: holder) == "1")
+            #expect(try await site.home(of: "db", holder).name == holder.name)
+        }
+    }
+}

@@ -1,0 +1,155 @@
+import Applications
+import Identity
+import Testing
+import Workloads
+
+@Suite("Roles of mounts")
+struct MountRolesTests {
+    private var surroundings: MountRoles.Surroundings {
+        var surroundings = MountRoles.Surroundings()
+        surroundings.stateDirectory = "/var/lib/mesh"
+        surroundings.kind = { $0.hasSuffix(".conf") ? .file : $0.hasSuffix("/pipe") ? .special : .directory }
+        return surroundings
+    }
+
+    private func service(
+        _ name: String = "db", _ volumes: [String], in directory: String = "/home/u/shop",
+        namespace: String = "shop",
+        declared: [String] = [], _ change: (inout PlacementSettings) -> Void = { _ in }
+    ) throws -> MountRoles.Service {
+        var configuration = WorkloadConfiguration(
+            workload: try WorkloadName(namespace: namespace, name: name))
+        configuration.image.name = "box"
+        configuration.image.volumes = try volumes.map(ConfigurationGrammar.volume)
+        var spec = WorkloadSpec(
+            workload: configuration.workload, configuration: [], source: directory + "/compose.yaml",
+            directory: directory)
+        spec.compiled = configuration.encoded()
+        change(&spec.placement)
+        var service = MountRoles.Service(spec: spec, configuration: configuration)
+        service.declared["box"] = declared
+        return service
+    }
+
+    /// The order that an apply of the service would leave.
+    private func standing(_ service: MountRoles.Service) throws -> WorkloadSpec {
+        var spec = service.spec
+        spec.mounts = try MountRoles([service], surroundings).mounts[0].filter(\.isStated)
+        return spec
+    }
+
+    @Test(
+        "the first rule that fits gives the role",
+        arguments: [
+            ("data:/x", Mount.Role.data), ("data:/x:ro", .data), ("./db:/x", .data),
+            ("/etc/pihole:/x", .data),
+            ("./app.conf:/x", .data), ("/run/media/u/disk:/x", .data), ("/var/log/app:/x", .data),
+            ("./app.conf:/x:ro", .carried), ("./html:/x:ro", .host), ("/var/log/app:/x:ro", .host),
+            ("/etc:/x", .host),
+            ("/dev/dri:/x", .host), ("/srv/pipe:/x", .host), ("/:/x", .host), (".:/x", .local),
+            ("/home:/x", .local),
+            ("/var/lib/mesh/volumes:/x", .local),
+        ])
+    func roles(volume: String, role: Mount.Role) throws {
+        #expect(try MountRoles([service("db", [volume])], surroundings).mounts[0].map(\.role) == [role])
+    }
+
+    @Test("an image's volume is data of one instance, and each instance's own among several")
+    func instances() throws {
+        let one = try MountRoles(
+            [service("db", ["x:/covered"], declared: ["/covered", "/data"])], surroundings
+        ).mounts[0]
+        #expect(one.map(\.volume) == ["", "db_data"])
+        for count in [PlacementSettings.Count.number(2), .eachHost] {
+            let roles = try MountRoles(
+                [service("db", ["./a:/a"], declared: ["/data"]) { $0.count = count }], surroundings)
+            #expect(roles.mounts[0].map(\.role) == [count == .eachHost ? .instance : .data, .instance])
+        }
+        let taken = try MountRoles([service("db", ["db_data:/other"], declared: ["/data"])], surroundings)
+        #expect(taken.mounts[0][1].volume.hasPrefix("db_data."))
+    }
+
+    @Test("nested binds are one volume, with their readers, and every checkout gives it the same name")
+    func nested() throws {
+        func mounts(in directory: String) throws -> [Mount] {
+            let services = [
+                try service(
+                    "web", ["./data/www:/www:ro", "./data/a.conf:/a:ro", "./database:/b"], in: directory),
+                try service("db", ["./data:/data"], in: directory),
+            ]
+            return Array(try MountRoles(services, surroundings).mounts.joined())
+        }
+        let here = try mounts(in: "/home/u/shop")
+        #expect(here.map(\.subpath) == ["/www", "/a.conf", "", ""] && here.allSatisfy { $0.role == .data })
+        #expect(Set(here.map(\.volume)).count == 2 && here[0].volume.hasPrefix("bind-data-"))
+        #expect(try mounts(in: "/opt/shop").map(\.volume) == here.map(\.volume))
+    }
+
+    @Test("a standing bind keeps its volume for a narrower mount, and a wider one is reported")
+    func standingBinds() throws {
+        var surroundings = surroundings
+        surroundings.standing = [try standing(service("db", ["./data/db:/db"]))]
+        let volume = surroundings.standing[0].mounts[0].volume
+        let narrow = try MountRoles([service("db", ["./data/db/16:/db"], in: "/opt/shop")], surroundings)
+        #expect(
+            narrow.mounts[0].map { [$0.volume, $0.subpath] } == [[volume, "/16"]] && narrow.absorbed.isEmpty)
+        #expect(
+            try MountRoles([service("db", ["./data:/db"])], surroundings).absorbed == [
+                volume: "/home/u/shop/data"
+            ])
+    }
+
+    @Test(
+        "another project's data, writers on several hosts and an earlier release each keep a bind from being moved"
+    )
+    func otherOrders() throws {
+        var surroundings = surroundings
+        let own = try service("db", ["/srv/db/logs:/db"])
+        surroundings.standing = [try standing(service("app", ["/srv/db:/x"], namespace: "other"))]
+        #expect(try MountRoles([own], surroundings).mounts[0][0].role == .local)
+        surroundings.standing = [own.spec]
+        surroundings.running[own.spec.workload] = ["a", "b"]
+        #expect(try MountRoles([own], surroundings).mounts[0][0].role == .shared)
+        surroundings.running = [:]
+        surroundings.movesAll = false
+        #expect(try MountRoles([own], surroundings).mounts[0][0].role == .pinned)
+    }
+
+    @Test("an exception holds for its source in all services, and one that can't hold is refused")
+    func exceptions() throws {
+        let marked = try service("db", ["/mnt/nas:/media", "cache:/cache"]) {
+            $0.data.exceptions.shared = ["/media"]
+            $0.data.exceptions.scratch = ["cache"]
+        }
+        let roles = try MountRoles(
+            [marked, service("web", ["/mnt/nas/films:/films", "cache:/c"])], surroundings)
+        #expect(roles.mounts.map { $0.map(\.role) } == [[.shared, .scratch], [.shared, .scratch]])
+        let refused: [([MountRoles.Service], String)] = [
+            (
+                [try service("db", ["./a:/a"]) { $0.data.exceptions.local = ["/b"] }],
+                "where nothing is mounted"
+            ),
+            ([marked, try service("web", ["/mnt/nas:/n"]) { $0.data.exceptions.local = ["/n"] }], "is both"),
+            (
+                [try service("db", ["./a:/a", "./a/tmp:/t"]) { $0.data.exceptions.scratch = ["/t"] }],
+                "lies within"
+            ),
+        ]
+        for (services, reason) in refused {
+            let error = #expect(throws: ConfigurationError.self) { try MountRoles(services, surroundings) }
+            #expect(error?.what.contains(reason) == true, "\(reason)")
+        }
+    }
+
+    @Test("roles are no part of a spec's version, and a version without them gets those of its successor")
+    func versions() throws {
+        let service = try service("db", ["/srv/db:/db"], declared: ["/data"])
+        var later = try standing(service)
+        later.placement.home = "b"
+        #expect(later.version(turn: 0) == service.spec.version(turn: 0))
+        #expect(try WorkloadSpec(canonical: later.encoded()) == later)
+        var former = service.spec
+        former.continueHome(of: later)
+        #expect(former.mounts == later.mounts && former.volumes.count == 2 && former.placement.home == "b")
+    }
+}

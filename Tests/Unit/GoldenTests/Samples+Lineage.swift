@@ -1,0 +1,73 @@
+// The lineages of volumes and the roles of mounts, in records, statuses, orders and messages.
+
+import HostClient
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+extension Samples {
+    mutating func addLineage() throws {
+        let point = VolumePoint(epoch: 1, number: 2, nonce: 3)
+        let lineage = with(Lineage(id: 4, point: point)) {
+            $0.offer(point, to: "b")
+            $0.confirm(point, by: "b")
+            $0.advance(nonce: 5)
+            $0.offer($0.point, to: "c")
+        }
+        try add("volume-marker", [lineage.marker])
+        let records = bareAndFull(LineageRecord()) {
+            $0.lineage = lineage
+            $0.marked = point
+            $0.isMade = true
+            $0.hadEntries = true
+            $0.isSpool = true
+            $0.location = "/srv/data"
+            $0.chosenOver = 6
+            $0.hold = .init(.behind, host: "b")
+        }
+        try add("lineage-record", records, item: \.item, read: LineageRecord.init)
+        let copy = with(VolumeRecord(volumes: ["shop/data"], epoch: 1)) {
+            $0.source = "a"
+            $0.lineages = ["shop/data": lineage]
+        }
+        let messages: [HostMessage] = [
+            .offer(copy, digest: [1], processor: "amd64"), .drop(volume: "data", lineages: copy.lineages),
+            .inventory,
+            .accept(volume: "data", .empty), .returnToOrigin(volume: "data"), .findPaths(["/srv"]),
+            .log(volume: "data", hasLineages: true),
+        ]
+        try add("lineage-message", messages)
+        let status = with(HostStatus(host: "a", begun: 1)) {
+            $0.details.lineages = ["shop/data": records[1]]
+            $0.details.machine = 7
+        }
+        try add("lineage-status", [status], write: { $0.encoded() }, read: HostStatus.init(canonical:))
+        try addMounts()
+    }
+
+    private mutating func addMounts() throws {
+        let name = try WorkloadName(namespace: "shop", name: "db")
+        let spec = with(WorkloadSpec(workload: name, configuration: [], source: "", directory: "/")) {
+            let bind = with(Mount(.path("/srv/data/db"), at: "/db", program: "db")) {
+                $0.volume = "bind-data-01020304"
+                $0.subpath = "/db"
+                $0.origin = with(Mount.Origin(host: "a", path: "/srv/data")) { $0.isOptional = true }
+            }
+            $0.mounts = [
+                bind, with(Mount(.image, at: "/data")) { $0.volume = "db_data" },
+                with(Mount(.named("cache"), at: "/cache", isReadOnly: true)) { $0.role = .scratch },
+            ]
+            $0.volumes = ["shop/db_data"]
+            $0.placement.data.homeMachine = 7
+            $0.placement.data.exceptions.scratch = ["/cache"]
+            $0.placement.data.exceptions.shared = ["/media"]
+            $0.placement.data.exceptions.local = ["/library"]
+        }
+        try add("spec-with-mounts", [spec], write: { $0.encoded() }, read: WorkloadSpec.init(canonical:))
+        try add("volume-examination", [VolumeExamination(spec)])
+    }
+}
+
+extension VolumeMarker: CanonicalFormat {}
+extension VolumeExamination: CanonicalFormat {}
