@@ -52,7 +52,8 @@ final class RequestRouter {
         case .repository(let volume, let id):
             try HeldRepository.serve(volume, keyID: id, over: link, volumes.hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw HostMessage.unexpected
+        case .query, .bytes, .done, .more, .morePages, .root, .pages, .blocks, .renewed, .refused:
+            throw HostMessage.unexpected
         }
         return .done
     }

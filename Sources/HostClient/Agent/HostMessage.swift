@@ -5,8 +5,8 @@ import Placement
 import Primitives
 
 package enum HostMessage: Equatable {
-    /// A home has a new snapshot, whose index has this hash. The answer is `done` or `more`; then the index follows, `blocks`
-    /// asks for some of its blocks, and each of them is a message of its own.
+    /// A home has a new snapshot with this digest. The answer is `done`, or `morePages` and then the `root` follows; `pages` and
+    /// `blocks` ask for its parts, and each of them is a message of its own. With 0.2.0 the whole index takes the root's place.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
     /// To a home: renew the copies, or that on one host alone. `isLast`: the service has stopped, and moves there.
     case renew(volume: String, to: String, isLast: Bool)
@@ -30,6 +30,12 @@ package enum HostMessage: Equatable {
 
     case done
     case more
+    /// As `more`, which 0.2.0 reads in its place, from a host that takes an index in pages.
+    case morePages
+    /// The root of an index. `isDraft`: its files are still changing, so the holder only keeps the new ones for a later offer.
+    case root([UInt8], isDraft: Bool)
+    /// The hashes of pages of an index.
+    case pages([[UInt8]])
     /// For each file that has some: its node, then the numbers of its blocks.
     case blocks([[UInt64]])
     /// These hosts have the snapshot of this moment.
@@ -61,6 +67,9 @@ package enum HostMessage: Equatable {
             case .query(let bytes): [.unsigned(90), .bytes(bytes)]
             case .done: [.unsigned(20)]
             case .more: [.unsigned(21)]
+            case .morePages: [.unsigned(21), .bool(true)]
+            case .root(let bytes, let isDraft): [.unsigned(130), .bytes(bytes), .bool(isDraft)]
+            case .pages(let hashes): [.unsigned(131), .byteStrings(hashes)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
             case .renewed(let hosts, let time, let pause):
                 [.unsigned(23), .texts(hosts), .unsigned(time), .unsigned(pause)]
@@ -88,7 +97,9 @@ package enum HostMessage: Equatable {
         case 125: self = try .sites(fields.bytes(0))
         case 90: self = try .query(fields.bytes(0))
         case 20: self = .done
-        case 21: self = .more
+        case 21: self = fields.isTrue(0) ? .morePages : .more
+        case 130: self = try .root(fields.bytes(0), isDraft: fields.bool(1))
+        case 131: self = try .pages(fields.byteStrings(0, bytes: 64))
         case 22: self = try .blocks(fields.array(0).map(HostMessage.numbers))
         case 23:
             self = try .renewed(

@@ -33,6 +33,7 @@ struct HostsBackup: Command {
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
         "./orders/host/*+mesh+images-*", "./replaced", "./volumes/.snapshots/backup-*",
+        "./volumes/.snapshots/own-*/worker",
     ]
 
     func answer() throws -> CommandOutput {

@@ -45,6 +45,11 @@ extension SystemCalls {
         [
             SystemCall("fcntl", SYS_fcntl, because: "listing an open directory"),
             SystemCall("getcwd", SYS_getcwd, because: "the real path of a volume"),
+            SystemCall("recvmsg", SYS_recvmsg, because: "each snapshot's stream and lock"),
+            SystemCall(
+                "inotify_init1", SYS_inotify_init1, because: "the changes in a volume with many files"),
+            SystemCall("inotify_add_watch", SYS_inotify_add_watch, because: "a directory of such a volume"),
+            SystemCall("inotify_rm_watch", SYS_inotify_rm_watch, because: "a directory that has left it"),
             SystemCall("flistxattr", SYS_flistxattr, because: "a snapshot has extended attributes"),
             SystemCall("fgetxattr", SYS_fgetxattr, because: "a snapshot has extended attributes"),
             SystemCall("lsetxattr", SYS_lsetxattr, because: "unpacking: extended attributes"),

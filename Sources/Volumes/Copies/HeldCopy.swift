@@ -26,6 +26,7 @@ package struct HeldCopy {
 
     /// Answers an offer, and returns once the copy is the snapshot with this digest.
     package func receive(_ digest: [UInt8], over link: HostLink) throws {
+        link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
         try files.receive(digest, over: link)
     }
 

@@ -16,6 +16,7 @@ struct CopiedCluster {
 
     /// Nil unless the snapshot shows exactly one cluster, with a server whose log can be followed.
     init?(in directory: String) throws {
+        guard SnapshotStore.mayHoldCluster(directory) else { return nil }
         let index = try SnapshotStore.index(directory + "/index")
         let entries = index.entries
         func child(_ name: String, of parent: Int?) -> Int? {

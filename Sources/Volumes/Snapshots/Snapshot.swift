@@ -21,6 +21,10 @@ struct Snapshot {
     /// The moment that it shows.
     private(set) var time = WallTime.current()
     private(set) var pauseMilliseconds = 0
+    /// Reads the blocks where the store is `live`, and so has none.
+    private(set) var liveReader: ScanSession?
+    /// Whether programs write to the files of a `live` store, which then shows no single moment.
+    private(set) var isDraft = false
 
     /// - Parameters:
     ///   - volumes: as `NAMESPACE/NAME`.
@@ -28,6 +32,8 @@ struct Snapshot {
     /// - Returns: nil where each try took too long.
     init?(of volumes: [String], in store: SnapshotStore, tries: Int, _ paths: MeshPaths) throws {
         self.store = store
+        var isWhole = false
+        let obstacle: CommandError?
         do {
             try store.make()
             let roots = volumes.map { volume in
@@ -35,25 +41,48 @@ struct Snapshot {
                     name: String(volume.split(separator: "/").last ?? ""),
                     path: "\(paths.volumesDirectory)/\(volume)")
             }
-            let worker = try SnapshotWorker(into: store, of: roots)
-            var isWhole = false
+            let worker = try ScanSession(into: store, of: roots)
+            if store.purpose == .live {
+                liveReader = worker
+                isDraft = try !takeUnpaused(volumes, worker, paths)
+                isWhole = true
+            }
             for number in 0..<tries where !isWhole {
                 if number > 0 { sleep(2) }
                 isWhole = try take(volumes, worker, paths)
             }
             // A pass that was cut short has left no index that fits the files.
-            if !isWhole { _ = try worker.pass(mapped: VolumeWriters(of: volumes, in: paths).mappedFiles()) }
+            if !isWhole { _ = try worker.pass(VolumeWriters(of: volumes, in: paths)) }
             try worker.save()
-            guard isWhole else { return nil }
+            obstacle = worker.obstacle
         } catch {
             // The snapshot itself may be filling the disk.
             store.remove()
             throw error
         }
+        guard !isWhole else { return }
+        guard let obstacle else { return nil }
+        throw CommandError(
+            "its files are too many to be checked in a pause of one second, and \(obstacle.what)",
+            fix: obstacle.fix)
     }
 
-    private mutating func take(_ volumes: [String], _ worker: SnapshotWorker, _ paths: MeshPaths) throws
+    /// - Returns: whether no program has written meanwhile.
+    private mutating func takeUnpaused(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths) throws
         -> Bool
+    {
+        for _ in 0..<5 {
+            let generation = VolumeWriters.generation(paths)
+            let writers = VolumeWriters(of: volumes, in: paths)
+            time = WallTime.current()
+            let outcome = try worker.pass(writers)
+            guard writers.launches.isEmpty else { return false }
+            if outcome == .same || VolumeWriters.generation(paths) == generation { return true }
+        }
+        return false
+    }
+
+    private mutating func take(_ volumes: [String], _ worker: ScanSession, _ paths: MeshPaths) throws -> Bool
     {
         // Each pass leaves less for the next one.
         for _ in 0..<3 {
@@ -61,7 +90,7 @@ struct Snapshot {
             let writers = VolumeWriters(of: volumes, in: paths)
             let begin = monotonicMilliseconds()
             time = WallTime.current()
-            if try worker.pass(mapped: writers.mappedFiles()) == .same { return true }
+            if try worker.pass(writers) == .same { return true }
             // Without a writer there is no time limit, and one pass is enough.
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
             if monotonicMilliseconds() - begin < 200 { break }
@@ -72,7 +101,7 @@ struct Snapshot {
         guard let pause = try ProgramPause(writers) else { return false }
         time = WallTime.current()
         let processes = Set(writers.processes())
-        let outcome = Result { try worker.pass(mapped: writers.mappedFiles(), until: pause.deadline) }
+        let outcome = Result { try worker.pass(writers, until: pause.deadline) }
         // A program that has begun meanwhile wasn't paused.
         let isAlone =
             VolumeWriters(of: volumes, in: paths) == writers && processes.isSuperset(of: writers.processes())

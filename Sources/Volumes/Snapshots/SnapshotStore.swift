@@ -1,4 +1,4 @@
-// The directory of one snapshot: an index, and the content of each file under its node's number.
+// The directory of one snapshot: a `PagedIndex`, and the content of each file under its node's number.
 //
 // All of it belongs to mesh's user and has no names, links or modes of the volume's, so that a host can keep another host's
 // snapshot without trusting it. It lies beside the volumes, and becomes one by hard links (`SnapshotUnpacking`).
@@ -20,20 +20,24 @@ package final class SnapshotStore {
         /// A copy that is becoming a volume, and is never updated again.
         case taken
         case backup
+        /// The index alone of volumes that are moving; see `MoveSource`. It lies in the runtime directory.
+        case live
         /// See `HeldLog`.
         case log
         /// The lock for taking turns at a backup destination; see `Restic`.
         case repository
     }
 
+    let purpose: Purpose
     let directory: String
     /// Locked for as long as this object lives.
     let lock: Int32
 
     /// Waits until no other process uses the store.
     package init(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) throws {
+        self.purpose = purpose
         directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
-        try PrivateDirectory.make(paths.snapshotsDirectory, in: paths)
+        if purpose != .live { try PrivateDirectory.make(paths.snapshotsDirectory, in: paths) }
         lock = open(directory + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.failure(directory) }
     }
@@ -41,17 +45,27 @@ package final class SnapshotStore {
     deinit { close(lock) }
 
     package static func directory(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) -> String {
-        "\(paths.snapshotsDirectory)/\(purpose.rawValue)-\(VolumeRecords.key(of: volumes))"
+        let above = purpose == .live ? paths.runtime : paths.snapshotsDirectory
+        return "\(above)/\(purpose.rawValue)-\(VolumeRecords.key(of: volumes))"
     }
 
     static func file(_ node: UInt64, in directory: String) -> String { "\(directory)/files/\(node)" }
 
+    /// Reads the whole index, in pages or as 0.2.0 wrote it.
     static func index(_ path: String) throws -> SnapshotIndex {
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
-        guard let index = try? SnapshotIndex(canonical: bytes) else {
+        do {
+            guard IndexRoot.isRoot(bytes) else { return try SnapshotIndex(canonical: bytes) }
+            return try PagedIndex(IndexRoot(canonical: bytes), in: FilePath.directory(of: path)).whole()
+        } catch let error where error is CBORError || error is PagedIndex.Damaged {
             throw CommandError("\(path) is damaged", fix: "remove its directory")
         }
-        return index
+    }
+
+    /// False where the snapshot has no file named `pg_control`. It reads only the root of the index.
+    static func mayHoldCluster(_ directory: String) -> Bool {
+        guard let bytes = FileBytes.read(directory + "/index"), IndexRoot.isRoot(bytes) else { return true }
+        return (try? IndexRoot(canonical: bytes))?.controlFiles != 0
     }
 
     /// Removes the content that an index doesn't name.
@@ -62,7 +76,8 @@ package final class SnapshotStore {
     }
 
     func make() throws {
-        for path in [directory, directory + "/files"] where mkdir(path, 0o700) < 0 && errno != EEXIST {
+        for path in [directory, directory + "/files", directory + "/pages"]
+        where mkdir(path, 0o700) < 0 && errno != EEXIST {
             throw DiskSpace.failure(path)
         }
     }

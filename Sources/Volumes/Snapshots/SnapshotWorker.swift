@@ -2,43 +2,21 @@
 
 import Glibc
 import HostSupport
-import Primitives
 import SystemIO
 
 package final class SnapshotWorker {
     /// A hidden subcommand.
     package static let subcommand = "volume-files"
 
-    enum Outcome: UInt64 {
-        case same, changed, late
-    }
-
     let stream: FramedStream
     private var process: pid_t = 0
 
-    convenience init(into store: SnapshotStore, of roots: [SnapshotRoot]) throws {
-        try self.init(["scan", store.directory] + roots.flatMap { [$0.name, $0.path] }, holding: store.lock)
-    }
-
-    /// - Parameter lock: stays locked while the worker lives, even if this process is killed.
-    init(_ task: [String], holding lock: Int32? = nil) throws {
-        let words =
-            [try ProgramSearch.installed("mesh-launch"), "--inside-ids", try ProgramSearch.installed()]
-            + [SnapshotWorker.subcommand] + task
+    /// Starts a worker that ends with this object.
+    init(_ task: [String]) throws {
         let (own, other) = try FramedStream.pair()
         defer { close(other.descriptor) }
         stream = own
-        let start = ChildProcess(
-            words,
-            descriptors: [
-                .copy(other.descriptor, to: STDIN_FILENO),
-                lock.map { .copy($0, to: STDOUT_FILENO) } ?? .null(STDOUT_FILENO),
-            ])
-        guard let started = start.spawn() else {
-            throw CommandError(
-                "\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
-        }
-        process = started
+        process = try SnapshotWorker.spawn(task, input: other.descriptor, output: nil)
     }
 
     deinit {
@@ -47,22 +25,21 @@ package final class SnapshotWorker {
         if process > 0 { ChildProcess.wait(for: process) }
     }
 
-    func pass(mapped: Set<UInt64>, until deadline: Int = .max) throws -> Outcome {
-        try ask(.array([.unsigned(UInt64(deadline))] + mapped.map { CBOR.unsigned($0) }))
-    }
-
-    func save() throws { _ = try ask(.null) }
-
-    private func ask(_ request: CBOR) throws -> Outcome {
-        try? stream.send(request.encoded())
-        let answer = try? CBOR(canonical: try stream.receive(atMost: 1 << 16))
-        if let outcome = answer?.asUnsigned.flatMap(Outcome.init) { return outcome }
-        if let fields = try? CBORFields(array: answer, count: 2), let what = fields[0]?.asText,
-            let fix = fields[1]?.asText
-        {
-            throw CommandError(what, fix: fix)
+    static func spawn(_ task: [String], input: Int32, output: Int32?) throws -> pid_t {
+        let words =
+            [try ProgramSearch.installed("mesh-launch"), "--inside-ids", try ProgramSearch.installed()]
+            + [SnapshotWorker.subcommand] + task
+        let start = ChildProcess(
+            words,
+            descriptors: [
+                .copy(input, to: STDIN_FILENO),
+                output.map { .copy($0, to: STDOUT_FILENO) } ?? .null(STDOUT_FILENO),
+            ])
+        guard let started = start.spawn() else {
+            throw CommandError(
+                "\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
-        throw CommandError("the process that reads the volume has ended", fix: "see mesh check")
+        return started
     }
 
     // MARK: The process itself
@@ -71,37 +48,20 @@ package final class SnapshotWorker {
         Confinement.log(Confinement.enterAsVolumeFiles())
         do {
             if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
-            if words.count > 2, words[0] == "scan" {
+            if words.count > 2, let mode = ScanServer.Mode(rawValue: words[0]) {
                 let roots = stride(from: 3, to: words.count, by: 2).map {
                     SnapshotRoot(name: words[$0 - 1], path: words[$0])
                 }
-                serve(SnapshotScan(into: words[1], of: roots))
+                ScanServer(mode, into: words[1], of: roots).run()
+            }
+            if words.count > 2, words[0] == "scan" {
+                ScanServer.serveFormerAgent(words[1], Array(words[2...]))
             }
             if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
             exit(0)
         } catch {
             StandardError.write(CommandError(error).what + "\n")
             exit(1)
-        }
-    }
-
-    private static func serve(_ scan: SnapshotScan) {
-        let stream = FramedStream(descriptor: STDIN_FILENO)
-        while let request = try? CBOR(canonical: try stream.receive(atMost: 16 << 20)) {
-            var answer = CBOR.unsigned(Outcome.same.rawValue)
-            do {
-                if let parts = request.asArray, let deadline = parts.first?.asUnsigned {
-                    let mapped = Set(parts.dropFirst().compactMap(\.asUnsigned))
-                    if try scan.pass(mapped: mapped, until: Int(clamping: deadline)) {
-                        answer = .unsigned(Outcome.changed.rawValue)
-                    }
-                } else {
-                    try scan.save()
-                }
-            } catch is SnapshotScan.Late {
-                answer = .unsigned(Outcome.late.rawValue)
-            } catch { answer = .array([.text(CommandError(error).what), .text(CommandError(error).fix)]) }
-            try? stream.send(answer.encoded())
         }
     }
 }

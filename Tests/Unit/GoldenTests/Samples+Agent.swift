@@ -37,6 +37,15 @@ extension Samples {
                 attributes: [.init(name: Array("user.a".utf8), value: [8])])
         }
         try add("snapshot-index", indexes)
+        let transfers: [HostMessage] = [.morePages, .root([1], isDraft: true), .pages([[1], [2]])]
+        try add("snapshot-transfer", transfers)
+        let file = NamedNode(node: indexes[1].nodes[2] ?? .init(), names: [.init(parent: 1, name: [102])])
+        try add("index-node", [file], write: { $0.parts(2)[0] }, read: { try NamedNode(parts: [$0]) })
+        let page = IndexPage(rows: [.init(key: .init(node: 1, part: 2), value: [3])])
+        try add("index-page", [page])
+        try add(
+            "index-root", [IndexRoot(volumes: ["data": 1], nodes: 2, bytes: 3, controlFiles: 4, groups: page)]
+        )
         let batches = bareAndFull(LogBatch(outcome: .partial)) {
             $0.start = LogPosition(identity: [1], page: 8_192, snapshotTime: 2)
             $0.time = 3
@@ -69,4 +78,6 @@ extension Samples {
 
 extension HostMessage: CanonicalFormat {}
 extension SnapshotIndex: CanonicalFormat {}
+extension IndexPage: CanonicalFormat {}
+extension IndexRoot: CanonicalFormat {}
 extension LogBatch: CanonicalFormat {}

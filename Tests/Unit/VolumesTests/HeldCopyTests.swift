@@ -1,82 +1,14 @@
 import Foundation
 import Glibc
-import Identity
 import Placement
 import SeededInput
+import SystemIO
 import Testing
 import Workloads
 
+@testable import HostClient
 @testable import HostSupport
 @testable import Volumes
-
-/// A volume, its snapshot and a copy of that, in a directory of their own.
-final class CopyScene {
-    struct Cut: Error {}
-
-    let top = "/tmp/mesh-copies-\(UUID().uuidString)"
-    let paths: MeshPaths
-    var volume: String { top + "/data" }
-    var snapshot: String { top + "/snapshot" }
-    var copy: String { SnapshotStore.directory(.copy, of: ["shop/data"], in: paths) }
-
-    init() throws {
-        paths = MeshPaths(runtime: top, state: top + "/state", config: top, cache: top)
-        for directory in [volume, snapshot + "/files"] {
-            try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-        }
-    }
-
-    deinit { try? FileManager.default.removeItem(atPath: top) }
-
-    func write(_ name: String, blocks: [UInt8], more: Int = 0) throws {
-        var data = Data()
-        for block in blocks { data.append(Data(repeating: block, count: SnapshotIndex.blockBytes)) }
-        try (data + Data(repeating: 7, count: more)).write(to: URL(filePath: "\(volume)/\(name)"))
-    }
-
-    func receiver() throws -> CopyReceiver {
-        CopyReceiver(of: ["shop/data"], in: try SnapshotStore(.copy, of: ["shop/data"], in: paths))
-    }
-
-    /// - Returns: how many blocks were sent.
-    @discardableResult
-    func send(cutAfter limit: Int = .max, isDamaged: Bool = false) throws -> Int {
-        let scan = SnapshotScan(into: snapshot, of: [SnapshotRoot(name: "data", path: volume)])
-        _ = try scan.pass(mapped: [], until: .max)
-        try scan.save()
-        let index = try SnapshotStore.index(snapshot + "/index")
-        var queue = [(UInt64, Int)]()
-        var count = 0
-        try receiver().update(to: index.encoded()) { files in
-            queue = files.flatMap { file in file.dropFirst().map { (file[0], Int($0)) } }
-        } next: {
-            guard count < limit else { throw Cut() }
-            let (id, block) = queue[count]
-            count += 1
-            var bytes = try CopiedFile(SnapshotStore.file(id, in: snapshot), O_RDONLY)
-                .read(index.nodes[id]?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
-            if isDamaged { bytes[0] ^= 1 }
-            return bytes
-        }
-        return count
-    }
-
-    func original() throws -> [String: Data?] {
-        let names = try FileManager.default.contentsOfDirectory(atPath: volume)
-        return Dictionary(
-            uniqueKeysWithValues: names.map { ($0, FileManager.default.contents(atPath: "\(volume)/\($0)")) })
-    }
-
-    func copied() throws -> [String: Data?] {
-        let files = try SnapshotStore.index(copy + "/index").entries.dropFirst().map { entry in
-            (
-                String(decoding: entry.name, as: UTF8.self),
-                FileManager.default.contents(atPath: SnapshotStore.file(entry.node, in: copy))
-            )
-        }
-        return Dictionary(uniqueKeysWithValues: files)
-    }
-}
 
 @Suite("A host's copy of another host's volume")
 struct HeldCopyTests {
@@ -151,8 +83,115 @@ struct HeldCopyTests {
         #expect(rename(file, scene.top + "/away") == 0)
         #expect(throws: CommandError.self) { try scene.send() }
         #expect(rename(scene.top + "/away", file) == 0)
-        let digest = BLAKE2b.hash(try SnapshotStore.index(scene.snapshot + "/index").encoded())
-        #expect(try scene.receiver().has(digest))
+        try scene.receiver().replay()
         #expect(try scene.copied() == scene.original())
+        #expect(try scene.send() == 0)
+    }
+
+    @Test("one changed file among many costs a few pages, and no round leaves a page or a file behind")
+    func traffic() throws {
+        let scene = try CopyScene()
+        for number in 0..<2_000 { try scene.write("file-\(number)", blocks: []) }
+        try scene.send()
+        let whole = scene.sentBytes
+        try scene.write("file-7", blocks: [], more: 10)
+        #expect(try scene.send() == 1)
+        #expect(scene.sentBytes < 50_000 && whole > 80_000, "\(scene.sentBytes) of \(whole)")
+        try scene.write("cut", blocks: [1, 2])
+        #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 1) }
+        for name in ["cut", "file-8"] { unlink("\(scene.volume)/\(name)") }
+        try scene.send()
+        unlink(scene.volume + "/file-9")
+        try scene.send()
+        #expect(try scene.copied() == scene.original())
+        for part in ["/pages", "/files"] {
+            #expect(FileBytes.names(in: scene.copy + part) == FileBytes.names(in: scene.snapshot + part))
+        }
+        #expect(FileBytes.names(in: scene.copy + "/files").count == 1_998)
+    }
+
+    @Test("a copy with a damaged page is mended without its blocks being sent again")
+    func damagedPage() throws {
+        let scene = try CopyScene()
+        try scene.write("table", blocks: [1, 2])
+        try scene.send()
+        for name in FileBytes.names(in: scene.copy + "/pages") {
+            try FileBytes.overwrite("\(scene.copy)/pages/\(name)", with: [0])
+        }
+        #expect(throws: CommandError.self) { try scene.copied() }
+        try scene.write("table", blocks: [1, 3])
+        #expect(try scene.send() == 1)
+        #expect(try scene.copied() == scene.original())
+    }
+
+    @Test("a draft leaves the copy as it is, and saves the last pass the blocks of its new files")
+    func drafts() throws {
+        let scene = try CopyScene()
+        try scene.write("table", blocks: [1, 2])
+        try scene.send()
+        let before = try scene.original()
+        try scene.write("table", blocks: [1, 3])
+        try scene.write("new", blocks: [4, 5, 0, 6])
+        let draft = try scene.liveSender(isDraft: true)
+        try scene.write("new", blocks: [4, 7])
+        // The receiver throws, so that its caller records nothing.
+        #expect(throws: CommandError.self) { try scene.transfer(draft.send) }
+        #expect(try scene.copied() == before)
+        #expect(try scene.transfer(scene.liveSender(isDraft: false).send) == 1)
+        #expect(try scene.copied() == scene.original())
+        // An ordinary snapshot of the same files has the same digest.
+        #expect(try scene.send() == 0 && scene.sentBytes == 0)
+
+        try scene.write("table", blocks: [1, 8])
+        let last = try scene.liveSender(isDraft: false)
+        try scene.write("table", blocks: [1, 9])
+        #expect(throws: CommandError.self) { try scene.transfer(last.send) }
+    }
+
+    @Test("a copy of 0.2.0 opens, its interrupted update is finished, and only later changes travel")
+    func releasedCopy() throws {
+        let scene = try CopyScene()
+        try scene.write("table", blocks: [1, 2])
+        try scene.send()
+        let old = try SnapshotStore.index(scene.copy + "/index")
+        try scene.write("table", blocks: [1, 3])
+        _ = try scene.sender()
+        let new = try SnapshotStore.index(scene.snapshot + "/index")
+        try FileManager.default.removeItem(atPath: scene.copy + "/pages")
+        try FileBytes.overwrite(scene.copy + "/index", with: old.encoded())
+        #expect(try scene.copied().keys.sorted() == ["table"])
+        try FileBytes.overwrite(scene.copy + "/next", with: new.encoded())
+        try FileBytes.overwrite(
+            scene.copy + "/journal", with: .init(repeating: 3, count: SnapshotIndex.blockBytes))
+        try scene.receiver().replay()
+        #expect(try scene.copied() == scene.original())
+        try scene.write("table", blocks: [4, 3])
+        #expect(try scene.send() == 1)
+        #expect(try scene.copied() == scene.original())
+    }
+
+    @Test("a sender of 0.2.0 gets exactly one request for its whole index, also where it has no change")
+    func releasedSender() throws {
+        let scene = try CopyScene()
+        for (blocks, count) in [([1, 2], 2), ([1, 3], 1), ([1, 3], 0)] as [([UInt8], Int)] {
+            try scene.write("table", blocks: blocks)
+            _ = try scene.sender()
+            let directory = scene.snapshot
+            let index = try SnapshotStore.index(directory + "/index")
+            let sent = try scene.transfer(digest: [1]) { _, link in
+                _ = try link.answer()
+                try link.send(index.encoded())
+                guard case .blocks(let files) = try link.answer() else { throw HostMessage.unexpected }
+                for file in files {
+                    let content = try CopiedFile(SnapshotStore.file(file[0], in: directory), O_RDONLY)
+                    for block in file.dropFirst() {
+                        let size = SnapshotIndex.blockBytes
+                        try link.send(try content.read(size, at: Int(block) * size))
+                    }
+                }
+                guard try link.answer() == .done else { throw HostMessage.unexpected }
+            }
+            #expect(try sent == count && scene.copied() == scene.original())
+        }
     }
 }

@@ -29,9 +29,33 @@ import Testing
             { bytes in
                 guard let index = try? SnapshotIndex(canonical: bytes) else { return }
                 precondition((try? SnapshotIndex(canonical: index.encoded())) == index)
-                for id in index.nodes.keys {
-                    _ = index.changedBlocks(of: id, since: VolumeMutationTests.index())
+                for (id, node) in index.nodes {
+                    _ = node.changedBlocks(since: VolumeMutationTests.index().nodes[id])
                 }
+            }
+        ),
+        (
+            "index-root",
+            { bytes in
+                guard let root = try? IndexRoot(canonical: bytes) else { return }
+                precondition((try? IndexRoot(canonical: root.encoded())) == root)
+            }
+        ),
+        (
+            "index-page",
+            { bytes in
+                guard let page = try? IndexPage(canonical: bytes) else { return }
+                precondition((try? IndexPage(canonical: page.encoded())) == page)
+                guard let named = try? NamedNode(parts: page.rows.map(\.value)) else { return }
+                precondition((try? NamedNode(parts: named.parts(1))) == named)
+                _ = named.node.changedBlocks(since: nil)
+            }
+        ),
+        (
+            "scan-message",
+            { bytes in
+                guard let message = try? ScanMessage(canonical: bytes) else { return }
+                precondition((try? ScanMessage(canonical: message.encoded())) == message)
             }
         ),
         (
@@ -71,10 +95,24 @@ import Testing
         let messages: [HostMessage] = [
             .offer(VolumeRecord(volumes: ["shop/data"], epoch: 1), digest: [1], processor: "x86_64"),
             .renew(volume: "shop/data", to: "b", isLast: true), .adopt(volume: "shop/data", time: 7),
-            .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]),
+            .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]), .morePages, .pages([[1]]),
+            .root([1], isDraft: true),
             .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
         ]
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
+        let named = NamedNode(
+            node: try #require(Self.index().nodes[3]), names: [.init(parent: 1, name: [97])])
+        let page = IndexPage(rows: [.init(key: .init(node: 3), value: named.parts(3)[0])])
+        try Mutations.check("index-page", of: Self.properties, from: [page.encoded()])
+        let root = IndexRoot(volumes: ["data": 1], nodes: 3, bytes: 5, groups: page)
+        try Mutations.check("index-root", of: Self.properties, from: [root.encoded()])
+        let requests: [ScanMessage] = [
+            .begin([SnapshotRoot(name: "data", path: "/data")]),
+            .pass(.init(mapped: [1], open: [2], deadline: 3)),
+            .read(node: 1, blocks: [2]), .state(.late, isWatching: true, obstacle: Snapshot.tooBusy),
+            .blocks([[1]]),
+        ]
+        try Mutations.check("scan-message", of: Self.properties, from: requests.map { $0.encoded() })
         let batch = LogBatch(
             outcome: .complete, start: LogPosition(identity: [1], page: 8_192, snapshotTime: 1))
         try Mutations.check("log-batch", of: Self.properties, from: [batch.encoded()])
@@ -95,5 +133,11 @@ import Testing
             Self.index(mode: S_IFBLK),
         ]
         for index in bad { #expect((try? SnapshotIndex(canonical: index.encoded())) == nil, "\(index)") }
+        for name in ["..", "a/b", ""] {
+            let named = NamedNode(
+                node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: Array(name.utf8))])
+            #expect((try? NamedNode(parts: named.parts(2))) == nil, "\(name)")
+            #expect((try? IndexRoot(canonical: IndexRoot(volumes: [name: 1]).encoded())) == nil, "\(name)")
+        }
     }
 }

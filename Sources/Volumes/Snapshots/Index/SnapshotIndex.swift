@@ -1,4 +1,5 @@
 // The table of contents of a snapshot: the names, owners and block hashes of all files of some volumes. Pure.
+// Unpacking and hosts of 0.2.0 need it whole, as here; a store keeps it as a `PagedIndex`.
 //
 // An index may come from another host. Its reader accepts only a tree: each name is one path component, and lies in a
 // directory that the index has named before.
@@ -52,6 +53,15 @@ package struct SnapshotIndex: Equatable {
 
         func hash(of block: Int) -> ArraySlice<UInt8> { content[block * hashBytes..<(block + 1) * hashBytes] }
         func length(of block: Int) -> Int { min(blockBytes, size - block * blockBytes) }
+
+        /// The blocks of a file that differ from those of its older node. Zeros behind a file's former end need no writing.
+        func changedBlocks(since older: Node?) -> [Int] {
+            let old = older.flatMap { $0.isFile ? $0 : nil } ?? Node()
+            guard isFile, old.content != content else { return [] }
+            return (0..<blocks).filter { block in
+                hash(of: block) != (block < old.blocks ? old.hash(of: block) : SnapshotIndex.zeroHash[...])
+            }
+        }
     }
 
     /// Directories stand before their contents.
@@ -63,20 +73,15 @@ package struct SnapshotIndex: Equatable {
         entries.filter { $0.parent == nil }.map { String(decoding: $0.name, as: UTF8.self) }
     }
 
-    var bytes: Int { nodes.values.reduce(0) { $0 + $1.size } }
-
     static func hash(_ block: UnsafeRawBufferPointer) -> [UInt8] {
         Array(BLAKE2b.hash(block, key: []).prefix(hashBytes))
     }
 
-    /// The blocks of a file that differ from those of an older index. Zeros behind a file's former end need no writing.
-    func changedBlocks(of id: UInt64, since older: SnapshotIndex) -> [Int] {
-        guard let node = nodes[id], node.isFile else { return [] }
-        let old = older.nodes[id].flatMap { $0.isFile ? $0 : nil } ?? Node()
-        guard old.content != node.content else { return [] }
-        return (0..<node.blocks).filter { block in
-            node.hash(of: block) != (block < old.blocks ? old.hash(of: block) : SnapshotIndex.zeroHash[...])
-        }
+    /// Whether this is one component of a path.
+    static func isName(_ name: [UInt8]) -> Bool {
+        (1...255).contains(name.count) && memchr(name, 0, name.count) == nil
+            && memchr(name, 47, name.count) == nil
+            && (name.count > 2 || name != [46] && name != [46, 46])
     }
 }
 
@@ -90,53 +95,24 @@ extension SnapshotIndex {
                 .unsigned(entry.node),
             ])
         }
-        let files = nodes.sorted { $0.key < $1.key }.map { id, node -> CBOR in
-            let numbers: [UInt64] = [
-                id, UInt64(node.mode), UInt64(node.user), UInt64(node.group), node.modified,
-                UInt64(node.size),
-            ]
-            let attributes: [CBOR] = node.attributes.map { .array([.bytes($0.name), .bytes($0.value)]) }
-            return .array(numbers.map { CBOR.unsigned($0) } + [.bytes(node.content), .array(attributes)])
-        }
+        let files = nodes.sorted { $0.key < $1.key }.map { $0.value.item($0.key) }
         return CBOR.array([.array(names), .array(files)]).encoded()
     }
 
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "index")
-        for item in try fields.array(1) { try readNode(item) }
-        for item in try fields.array(0) { try readEntry(item) }
-    }
-
-    private mutating func readNode(_ item: CBOR) throws(CBORError) {
-        let fields = try CBORFields(array: item, of: "file")
-        var node = try Node(
-            mode: fields.integer(1), user: fields.integer(2), group: fields.integer(3),
-            modified: fields.unsigned(4), size: Int(fields.unsigned(5, below: 1 << 50)),
-            content: fields.bytes(6))
-        let isSound: Bool =
-            switch node.type {
-            case S_IFREG: node.content.count == node.blocks * SnapshotIndex.hashBytes
-            case S_IFLNK: node.size == 0 && !node.content.isEmpty && !node.content.contains(0)
-            case S_IFDIR, S_IFIFO: node.size == 0 && node.content.isEmpty
-            default: false
-            }
-        guard isSound else { throw .unexpected(field: "type of a file") }
-        for item in try fields.array(7) {
-            let pair = try CBORFields(array: item, of: "attribute", count: 2)
-            try pair.require(Node.Attribute.isCopied(pair.bytes(0)))
-            node.attributes.append(try Node.Attribute(name: pair.bytes(0), value: pair.bytes(1)))
+        for item in try fields.array(1) {
+            let file = try CBORFields(array: item, of: "file")
+            nodes[try file.unsigned(0)] = try Node(file)
         }
-        nodes[try fields.unsigned(0)] = node
+        for item in try fields.array(0) { try readEntry(item) }
     }
 
     private mutating func readEntry(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "name")
         let name = try fields.bytes(1)
         let id = try fields.unsigned(2)
-        guard let node = nodes[id], (1...255).contains(name.count),
-            !name.contains(0), !name.contains(UInt8(ascii: "/")), !name.elementsEqual(".".utf8),
-            !name.elementsEqual("..".utf8)
-        else { throw .unexpected(field: "name") }
+        guard let node = nodes[id], SnapshotIndex.isName(name) else { throw .unexpected(field: "name") }
         if fields[0] == .null, node.isFile || node.type == S_IFDIR {
             return entries.append(Entry(parent: nil, name: name, node: id))
         }
@@ -144,5 +120,37 @@ extension SnapshotIndex {
             nodes[entries[Int(parent)].node]?.type == S_IFDIR
         else { throw .unexpected(field: "folder") }
         entries.append(Entry(parent: Int(parent), name: name, node: id))
+    }
+}
+
+extension SnapshotIndex.Node {
+    func item(_ id: UInt64) -> CBOR {
+        .array([
+            .unsigned(id), .unsigned(UInt64(mode)), .unsigned(UInt64(user)), .unsigned(UInt64(group)),
+            .unsigned(modified), .unsigned(UInt64(size)), .bytes(content),
+            .array(attributes.map { .array([.bytes($0.name), .bytes($0.value)]) }),
+        ])
+    }
+
+    /// - Parameter moreContent: continues the content in the fields.
+    init(_ fields: CBORFields, moreContent: [UInt8] = []) throws(CBORError) {
+        try self.init(
+            mode: fields.integer(1), user: fields.integer(2), group: fields.integer(3),
+            modified: fields.unsigned(4), size: Int(fields.unsigned(5, below: 1 << 50)),
+            content: fields.bytes(6))
+        if !moreContent.isEmpty { content += moreContent }
+        let isSound: Bool =
+            switch type {
+            case S_IFREG: content.count == blocks * SnapshotIndex.hashBytes
+            case S_IFLNK: size == 0 && !content.isEmpty && !content.contains(0)
+            case S_IFDIR, S_IFIFO: size == 0 && content.isEmpty
+            default: false
+            }
+        guard isSound else { throw .unexpected(field: "type of a file") }
+        for item in try fields.array(7) {
+            let pair = try CBORFields(array: item, of: "attribute", count: 2)
+            try pair.require(Attribute.isCopied(pair.bytes(0)))
+            attributes.append(try Attribute(name: pair.bytes(0), value: pair.bytes(1)))
+        }
     }
 }

@@ -1,0 +1,157 @@
+// The formats of a `PagedIndex`. Pure. All of them may come from another host.
+
+import Glibc
+import Primitives
+
+/// Rows in the order of their keys. A page holds parts of nodes, and a group the hashes of pages under their last keys.
+struct IndexPage: Equatable {
+    struct Key: Hashable, Comparable {
+        let node: UInt64
+        var part: UInt64 = 0
+
+        static func < (one: Key, other: Key) -> Bool {
+            one.node == other.node ? one.part < other.part : one.node < other.node
+        }
+    }
+
+    struct Row: Equatable {
+        let key: Key
+        let value: [UInt8]
+    }
+
+    var rows: [Row] = []
+
+    /// The position of the first row whose key isn't lower.
+    func position(from key: Key) -> Int {
+        var low = 0
+        var high = rows.count
+        while low < high {
+            let middle = (low + high) / 2
+            if rows[middle].key < key { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    func row(from key: Key) -> Row? {
+        let position = position(from: key)
+        return position < rows.count ? rows[position] : nil
+    }
+}
+
+extension IndexPage {
+    var item: CBOR {
+        .array(rows.map { .array([.unsigned($0.key.node), .unsigned($0.key.part), .bytes($0.value)]) })
+    }
+
+    func encoded() -> [UInt8] { item.encoded() }
+
+    init(canonical bytes: [UInt8]) throws(CBORError) { try self.init(CBOR(canonical: bytes)) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        for item in try CBORFields(array: item, of: "page").elements {
+            let fields = try CBORFields(array: item, of: "row")
+            let key = try Key(node: fields.unsigned(0), part: fields.unsigned(1))
+            try fields.require(rows.isEmpty || rows[rows.count - 1].key < key, "order of rows")
+            rows.append(Row(key: key, value: try fields.bytes(2)))
+        }
+    }
+}
+
+/// The top of an index. Its hash is the snapshot's digest.
+struct IndexRoot: Equatable {
+    /// The node of each volume, by its name.
+    var volumes: [String: UInt64] = [:]
+    var nodes: UInt64 = 0
+    /// The size of all files.
+    var bytes: UInt64 = 0
+    /// The number of nodes named `pg_control`. Without one, a holder needn't search the index for a cluster.
+    var controlFiles: UInt64 = 0
+    var groups = IndexPage()
+
+    /// Adds a node to the sums, or takes it out.
+    mutating func count(_ named: NamedNode, isAdded: Bool) {
+        let factor: UInt64 = isAdded ? 1 : .max
+        nodes &+= factor
+        bytes &+= factor &* UInt64(named.node.size)
+        if named.names.contains(where: { $0.name == IndexRoot.controlFile }) { controlFiles &+= factor }
+    }
+
+    private static let controlFile = Array("pg_control".utf8)
+}
+
+extension IndexRoot {
+    private static let format: UInt64 = 2
+
+    /// Tells a root from a `SnapshotIndex` by the first item of its array, without reading the rest.
+    static func isRoot(_ bytes: [UInt8]) -> Bool { bytes.count > 1 && UInt64(bytes[1]) == format }
+
+    func encoded() -> [UInt8] {
+        let names = volumes.sorted { $0.key < $1.key }.map {
+            CBOR.array([.text($0.key), .unsigned($0.value)])
+        }
+        return CBOR.array([
+            .unsigned(IndexRoot.format), .array(names), .unsigned(nodes), .unsigned(bytes),
+            .unsigned(controlFiles), groups.item,
+        ]).encoded()
+    }
+
+    init(canonical encoded: [UInt8]) throws(CBORError) {
+        let (format, fields) = try CBORFields.message(encoded, of: "root of an index")
+        try fields.require(format == IndexRoot.format)
+        for item in try fields.array(0) {
+            let pair = try CBORFields(array: item, of: "volume")
+            try pair.require(SnapshotIndex.isName(Array(pair.text(0).utf8)))
+            volumes[try pair.text(0)] = try pair.unsigned(1)
+        }
+        nodes = try fields.unsigned(1)
+        bytes = try fields.unsigned(2)
+        controlFiles = try fields.unsigned(3)
+        groups = try IndexPage(fields.item(4))
+    }
+}
+
+/// A node with its names. A volume's own name is in the `IndexRoot`.
+struct NamedNode: Equatable {
+    struct Name: Hashable {
+        /// The directory's node.
+        let parent: UInt64
+        let name: [UInt8]
+    }
+
+    var node = SnapshotIndex.Node()
+    var names: Set<Name> = []
+}
+
+extension NamedNode {
+    private static let partBytes = 1_024 * SnapshotIndex.hashBytes
+
+    /// The values of its rows. The first one has all but the hashes beyond the first 1,024.
+    func parts(_ id: UInt64) -> [[UInt8]] {
+        var first = node
+        var rest: [[UInt8]] = []
+        if node.content.count > NamedNode.partBytes {
+            first.content = Array(node.content[..<NamedNode.partBytes])
+            rest = stride(from: NamedNode.partBytes, to: node.content.count, by: NamedNode.partBytes).map {
+                Array(node.content[$0...].prefix(NamedNode.partBytes))
+            }
+        }
+        let sorted = names.sorted {
+            $0.parent == $1.parent ? $0.name.lexicographicallyPrecedes($1.name) : $0.parent < $1.parent
+        }
+        let items = sorted.map { CBOR.array([.unsigned($0.parent), .bytes($0.name)]) }
+        return [CBOR.array([first.item(id), .array(items)]).encoded()] + rest
+    }
+
+    init(parts: [[UInt8]]) throws(CBORError) {
+        let fields = try CBORFields(array: CBOR(canonical: parts.first ?? []), of: "node")
+        var more: [UInt8] = []
+        for part in parts.dropFirst() { more += part }
+        node = try SnapshotIndex.Node(CBORFields(array: fields.item(0), of: "file"), moreContent: more)
+        for item in try fields.array(1) {
+            let pair = try CBORFields(array: item, of: "name")
+            let name = try Name(parent: pair.unsigned(0), name: pair.bytes(1))
+            try pair.require(SnapshotIndex.isName(name.name))
+            names.insert(name)
+        }
+    }
+}

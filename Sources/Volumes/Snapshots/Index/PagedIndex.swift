@@ -1,0 +1,312 @@
+// The index of a snapshot as a store keeps it: in pages that are named by their hashes, under groups and a root.
+//
+// Theory of operation
+//
+//   The rows are sorted by node, and the rows themselves decide where a page ends. So equal content has equal pages whatever
+//   its history, and a change touches one page, one group and the root. Pages are read when they are needed. The file `index`
+//   holds the root; 0.2.0 wrote a whole `SnapshotIndex` there.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+
+final class PagedIndex {
+    /// A page is missing, or isn't the one that its name promises.
+    struct Damaged: Error, CustomStringConvertible {
+        let path: String
+        var description: String { "\(path), a part of a snapshot's index, is damaged" }
+    }
+
+    private typealias Change = (key: IndexPage.Key, value: [UInt8]?)
+
+    private static let pageBytesAverage: UInt64 = 4_096
+    private static let pageBytesLimit = 64 << 10
+    private static let cachedPagesMaximum = 512
+
+    let directory: String
+    /// Only `volumes` is up to date before a `flush`.
+    var root: IndexRoot
+    /// Changes that aren't in the pages yet; nil for a node that is gone.
+    private(set) var pending: [UInt64: NamedNode?] = [:]
+    private var cache: [[UInt8]: IndexPage] = [:]
+    /// The rows of all groups, once a `flush` has needed them.
+    private var table: [IndexPage.Row]?
+
+    init(_ root: IndexRoot = IndexRoot(), in directory: String) {
+        self.root = root
+        self.directory = directory
+    }
+
+    var digest: [UInt8] { BLAKE2b.hash(root.encoded()) }
+
+    // MARK: Pages
+
+    func path(of hash: [UInt8]) -> String { "\(directory)/pages/\(hash.hex)" }
+
+    static func hash(_ page: [UInt8]) -> [UInt8] { page.withUnsafeBytes(SnapshotIndex.hash) }
+
+    func bytes(of hash: [UInt8]) throws -> [UInt8] {
+        let path = path(of: hash)
+        let bytes = FileBytes.read(path, limit: HostMessage.bytesMaximum)
+        if bytes == nil, case let code = errno, code != ENOENT {
+            throw CommandError("\(path) can't be read: \(errorText(code))", fix: "check its disk")
+        }
+        guard let bytes, PagedIndex.hash(bytes) == hash else { throw Damaged(path: path) }
+        return bytes
+    }
+
+    /// Leaves an intact page of that name alone, since an index on the disk may need it.
+    func store(_ bytes: [UInt8], as hash: [UInt8]) throws {
+        let path = path(of: hash)
+        guard FileBytes.read(path, limit: bytes.count) != bytes else { return }
+        do { try FileBytes.overwrite(path, with: bytes) } catch {
+            throw DiskSpace.failure(path, code: error.code)
+        }
+    }
+
+    /// The page or group that a row names.
+    func page(_ reference: IndexPage.Row) throws -> IndexPage {
+        if let page = cache[reference.value] { return page }
+        guard let page = try? IndexPage(canonical: bytes(of: reference.value)),
+            page.rows.last?.key == reference.key
+        else {
+            _ = try bytes(of: reference.value)
+            throw Damaged(path: path(of: reference.value))
+        }
+        if cache.count >= PagedIndex.cachedPagesMaximum { cache = [:] }
+        cache[reference.value] = page
+        return page
+    }
+
+    /// The groups and pages that another index lacks.
+    func references(notIn other: PagedIndex) throws -> (groups: [IndexPage.Row], pages: [IndexPage.Row]) {
+        let groups = groups(notIn: other)
+        let shared = Set(try other.groups(notIn: self).flatMap { try other.page($0).rows.map(\.value) })
+        return (groups, try groups.flatMap { try page($0).rows.filter { !shared.contains($0.value) } })
+    }
+
+    func groups(notIn other: PagedIndex) -> [IndexPage.Row] {
+        let shared = Set(other.root.groups.rows.map(\.value))
+        return root.groups.rows.filter { !shared.contains($0.value) }
+    }
+
+    // MARK: Nodes
+
+    func node(_ id: UInt64) throws -> NamedNode? {
+        if let changed = pending[id] { return changed }
+        return try decode(parts(of: id))
+    }
+
+    private func parts(of id: UInt64) throws -> [[UInt8]] {
+        var parts: [[UInt8]] = []
+        while case let key = IndexPage.Key(node: id, part: UInt64(parts.count)),
+            let group = root.groups.row(from: key), let reference = try page(group).row(from: key),
+            let row = try page(reference).row(from: key), row.key == key
+        {
+            parts.append(row.value)
+        }
+        return parts
+    }
+
+    private func decode(_ parts: [[UInt8]]) throws -> NamedNode? {
+        guard !parts.isEmpty else { return nil }
+        do { return try NamedNode(parts: parts) } catch { throw Damaged(path: directory + "/pages") }
+    }
+
+    /// Visits the nodes that are in the pages.
+    func forEach(_ body: (UInt64, NamedNode) throws -> Void) throws {
+        for group in root.groups.rows {
+            for reference in try page(group).rows {
+                let rows = try page(reference).rows
+                for (position, row) in rows.enumerated() where row.key.part == 0 {
+                    let isWhole = position + 1 < rows.count && rows[position + 1].key.node != row.key.node
+                    if let named = try decode(isWhole ? [row.value] : parts(of: row.key.node)) {
+                        try body(row.key.node, named)
+                    }
+                }
+            }
+        }
+    }
+
+    /// Calls `body` with each node that differs from an older index's, in the order of their numbers.
+    func forEachChange(
+        since older: PagedIndex,
+        _ body: (UInt64, _ old: SnapshotIndex.Node?, _ new: SnapshotIndex.Node?) throws -> Void
+    ) throws {
+        var ids: [UInt64] = []
+        for (one, other) in [(self, older), (older, self)] {
+            for reference in try one.references(notIn: other).pages {
+                for row in try one.page(reference).rows { ids.append(row.key.node) }
+            }
+        }
+        var last: UInt64?
+        for id in ids.sorted() where id != last {
+            last = id
+            let old = try older.parts(of: id)
+            let new = try parts(of: id)
+            if old != new { try body(id, older.decode(old)?.node, decode(new)?.node) }
+        }
+    }
+
+    // MARK: Changing
+
+    func set(_ id: UInt64, to named: NamedNode?) { pending[id] = .some(named) }
+
+    /// Does nothing without that node.
+    func change(_ id: UInt64, _ body: (inout NamedNode) throws -> Void) throws {
+        // The node leaves `pending` meanwhile, so that its arrays aren't copied.
+        guard var named = try node(id) else { return }
+        pending[id] = nil
+        defer { pending[id] = .some(named) }
+        try body(&named)
+    }
+
+    /// Writes the pending changes into new pages.
+    ///
+    /// - Returns: the paths of the pages that the index no longer needs.
+    func flush() throws -> [String] {
+        guard !pending.isEmpty else { return [] }
+        var changes: [Change] = []
+        for id in pending.keys.sorted() {
+            let old = try parts(of: id)
+            let named = pending[id] ?? nil
+            let new = named?.parts(id) ?? []
+            guard old != new else { continue }
+            if let former = try decode(old) { root.count(former, isAdded: false) }
+            if let named { root.count(named, isAdded: true) }
+            for part in 0..<max(old.count, new.count) {
+                let value = part < new.count ? new[part] : nil
+                if part >= old.count || old[part] != value {
+                    changes.append((IndexPage.Key(node: id, part: UInt64(part)), value))
+                }
+            }
+        }
+        let pages = try rewrite(table ?? root.groups.rows.flatMap { try page($0).rows }, changes, level: 0)
+        let groups = try rewrite(root.groups.rows, pages.changes, level: 1)
+        table = pages.references
+        root.groups.rows = groups.references
+        pending = [:]
+        return (pages.dropped + groups.dropped).map(path)
+    }
+
+    /// Applies sorted changes to the rows of some pages.
+    ///
+    /// - Returns: the references to all pages afterwards, the changes among them, and the hashes that have left them.
+    private func rewrite(_ references: [IndexPage.Row], _ changes: [Change], level: UInt64) throws
+        -> (references: [IndexPage.Row], changes: [Change], dropped: [[UInt8]])
+    {
+        var result: [IndexPage.Row] = []
+        var changed: [IndexPage.Key: [UInt8]?] = [:]
+        var dropped: Set<[UInt8]> = []
+        var unfinished = IndexPage()
+        var unfinishedBytes = 0
+        func finish() throws {
+            guard let key = unfinished.rows.last?.key else { return }
+            let bytes = unfinished.encoded()
+            let hash = PagedIndex.hash(bytes)
+            if dropped.remove(hash) == nil { try store(bytes, as: hash) }
+            result.append(IndexPage.Row(key: key, value: hash))
+            changed[key] = .some(hash)
+            unfinished = IndexPage()
+            unfinishedBytes = 0
+        }
+        func add(_ key: IndexPage.Key, _ value: [UInt8]?) throws {
+            guard let value else { return }
+            unfinished.rows.append(IndexPage.Row(key: key, value: value))
+            unfinishedBytes += value.count + 8
+            let ends = PagedIndex.draw(key, level) % PagedIndex.pageBytesAverage < value.count + 8
+            if ends || unfinishedBytes >= PagedIndex.pageBytesLimit { try finish() }
+        }
+        var next = 0
+        for (position, reference) in references.enumerated() {
+            // The last page may have ended only for lack of rows.
+            let isChanged =
+                next < changes.count
+                && (changes[next].key <= reference.key || position == references.count - 1)
+            guard isChanged || !unfinished.rows.isEmpty else {
+                result.append(reference)
+                continue
+            }
+            dropped.insert(reference.value)
+            changed[reference.key] = .some(nil)
+            for row in try page(reference).rows {
+                var isReplaced = false
+                while next < changes.count, changes[next].key <= row.key {
+                    isReplaced = changes[next].key == row.key
+                    try add(changes[next].key, changes[next].value)
+                    next += 1
+                }
+                if !isReplaced { try add(row.key, row.value) }
+            }
+        }
+        for change in changes[next...] { try add(change.key, change.value) }
+        try finish()
+        return (result, changed.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }, Array(dropped))
+    }
+
+    /// A number that looks random, and is the same on all hosts: the last steps of SplitMix64.
+    private static func draw(_ key: IndexPage.Key, _ level: UInt64) -> UInt64 {
+        var number = key.node &+ (2 &* key.part &+ level &+ 1) &* 0x9e37_79b9_7f4a_7c15
+        number = (number ^ (number >> 30)) &* 0xbf58_476d_1ce4_e5b9
+        number = (number ^ (number >> 27)) &* 0x94d0_49bb_1331_11eb
+        return number ^ (number >> 31)
+    }
+}
+
+// MARK: - The whole index
+
+extension PagedIndex {
+    /// Writes the pages of an index that came whole.
+    convenience init(_ whole: SnapshotIndex, in directory: String) throws {
+        self.init(in: directory)
+        var nodes = whole.nodes.mapValues { NamedNode(node: $0) }
+        for entry in whole.entries {
+            if let parent = entry.parent {
+                nodes[entry.node]?.names.insert(.init(parent: whole.entries[parent].node, name: entry.name))
+            } else {
+                root.volumes[String(decoding: entry.name, as: UTF8.self)] = entry.node
+            }
+        }
+        for (id, named) in nodes { set(id, to: named) }
+        _ = try flush()
+    }
+
+    /// The tree beneath the volumes.
+    func whole() throws -> SnapshotIndex {
+        var index = SnapshotIndex()
+        var children: [UInt64: [(name: [UInt8], node: UInt64)]] = [:]
+        var names = root.volumes.count
+        try forEach { id, named in
+            index.nodes[id] = named.node
+            for name in named.names { children[name.parent, default: []].append((name.name, id)) }
+            names += named.names.count
+        }
+        for (name, id) in root.volumes.sorted(by: { $0.key < $1.key }) {
+            guard let type = index.nodes[id]?.type, type == S_IFDIR || type == S_IFREG else {
+                throw Damaged(path: directory + "/index")
+            }
+            index.entries.append(SnapshotIndex.Entry(parent: nil, name: Array(name.utf8), node: id))
+        }
+        var position = 0
+        while position < index.entries.count {
+            defer { position += 1 }
+            let entry = index.entries[position]
+            guard let found = children[entry.node], index.nodes[entry.node]?.type == S_IFDIR else { continue }
+            // A mount can show a directory twice, or within itself.
+            var above = entry.parent
+            while let known = above, index.entries[known].node != entry.node {
+                above = index.entries[known].parent
+            }
+            guard above == nil else { continue }
+            guard index.entries.count <= 16 * names else { throw Damaged(path: directory + "/index") }
+            for child in found {
+                index.entries.append(
+                    SnapshotIndex.Entry(parent: position, name: child.name, node: child.node))
+            }
+        }
+        return index
+    }
+}

@@ -1,0 +1,49 @@
+// The files that the writers of a volume have open for writing. No event reports a write by AIO before its file is closed.
+
+import Glibc
+import HostSupport
+
+enum OpenFiles {
+    /// Their inode numbers; nil where the kernel doesn't tell, as before Linux 5.14.
+    static func written(by processes: [pid_t]) -> Set<UInt64>? {
+        var inodes: Set<UInt64> = []
+        var buffer = [CChar](repeating: 0, count: 256)
+        for process in processes {
+            // `fd` belongs to the program's user, who may be a subordinate id; `fdinfo` is open to its debugger.
+            let directory = open("/proc/\(process)/fdinfo", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            guard directory >= 0 else {
+                if errno == ENOENT || errno == ESRCH || hasEnded(process) { continue }
+                return nil
+            }
+            defer { close(directory) }
+            guard let names = try? SnapshotScan.names(in: directory) else { return nil }
+            for name in names {
+                let file = openat(directory, name.terminated, O_RDONLY | O_CLOEXEC)
+                let count = file < 0 ? -1 : read(file, &buffer, buffer.count - 1)
+                let code = errno
+                if file >= 0 { close(file) }
+                guard count > 0 else {
+                    if code == ENOENT || code == ESRCH || hasEnded(process) { continue }
+                    return nil
+                }
+                buffer[count] = 0
+                guard let flags = number(after: "\nflags:", radix: 8, in: buffer),
+                    let inode = number(after: "\nino:", radix: 10, in: buffer)
+                else { return nil }
+                if flags & UInt64(O_WRONLY | O_RDWR) != 0 { inodes.insert(inode) }
+            }
+        }
+        return inodes
+    }
+
+    private static func hasEnded(_ process: pid_t) -> Bool {
+        VolumeWriters.threads(of: process).allSatisfy { "ZX".contains(VolumeWriters.state(of: $0) ?? "X") }
+    }
+
+    private static func number(after label: String, radix: Int32, in text: [CChar]) -> UInt64? {
+        text.withUnsafeBufferPointer { text in
+            guard let start = text.baseAddress, let found = strstr(start, label) else { return nil }
+            return UInt64(strtoull(found + label.utf8.count, nil, radix))
+        }
+    }
+}

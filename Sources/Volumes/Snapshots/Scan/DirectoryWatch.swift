@@ -1,0 +1,137 @@
+// The names that have changed in some directories, as inotify(7) reports them.
+//
+// The kernel reports no write by a mapping or by AIO until its file is closed, and none through a name in another directory.
+
+import Glibc
+import HostSupport
+import SystemIO
+
+final class DirectoryWatch {
+    /// The reason why changes can't be followed.
+    struct Obstacle: Error {
+        let reason: CommandError
+    }
+
+    /// The file systems on which every change goes through this kernel.
+    private static let localTypes: Set<String> = [
+        "ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "zfs", "bcachefs", "tmpfs",
+    ]
+    private static let events = UInt32(
+        IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_MOVED_FROM | IN_MOVED_TO | IN_CREATE | IN_DELETE)
+    /// With more changed names than this, a scan of everything costs little more.
+    static let namesMaximum = 100_000
+    private static let bufferBytes = 64 << 10
+
+    /// Has input when `drain` is due.
+    let descriptor: Int32
+    private let watchesMaximum: Int
+    private var nodes: [Int32: UInt64] = [:]
+    /// By the directory's node. An empty name stands for the directory itself.
+    private var changes: [UInt64: Set<[UInt8]>] = [:]
+    private var count = 0
+    private var isLost = false
+    private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
+
+    /// Half of the user's watches, since other programs need some.
+    static var allowance: Int {
+        let limit = FileBytes.text("/proc/sys/fs/inotify/max_user_watches")
+        return (limit.flatMap { Int($0.filter(\.isNumber)) } ?? 8_192) / 2
+    }
+
+    init(watchesMaximum: Int) throws {
+        self.watchesMaximum = watchesMaximum
+        descriptor = inotify_init1(O_NONBLOCK | O_CLOEXEC)
+        guard descriptor >= 0 else {
+            throw Obstacle(
+                reason: CommandError(
+                    "its directories can't be watched: \(errorText(errno))",
+                    fix: "raise the sysctl fs.inotify.max_user_instances"))
+        }
+    }
+
+    deinit {
+        if descriptor >= 0 { close(descriptor) }
+        buffer.deallocate()
+    }
+
+    /// - Returns: the watch's number, which stays the same for as long as that very directory is watched.
+    func add(_ directory: Int32, as node: UInt64) throws -> Int32 {
+        let number = inotify_add_watch(descriptor, "/proc/self/fd/\(directory)", DirectoryWatch.events)
+        if number >= 0 { nodes[number] = node }
+        guard number >= 0, nodes.count <= watchesMaximum else {
+            throw Obstacle(
+                reason: CommandError(
+                    "no more than \(min(nodes.count, watchesMaximum)) of its directories can be watched",
+                    fix: "raise the sysctl fs.inotify.max_user_watches to twice their number"))
+        }
+        return number
+    }
+
+    /// Does nothing where the watch has since been added for another node.
+    func remove(_ number: Int32, of node: UInt64) {
+        guard nodes[number] == node else { return }
+        nodes[number] = nil
+        inotify_rm_watch(descriptor, number)
+    }
+
+    /// Empties the kernel's queue, which is short.
+    func drain() {
+        // A program may be quicker than this loop.
+        for _ in 0..<256 {
+            let size = read(descriptor, buffer, DirectoryWatch.bufferBytes)
+            if size < 0, errno == EINTR { continue }
+            if size <= 0, errno != EAGAIN { isLost = true }
+            var offset = 0
+            while offset < size {
+                // struct inotify_event: watch, mask, cookie and length, then the name and some zeros.
+                let event = buffer + offset
+                let length = Int(event.load(fromByteOffset: 12, as: UInt32.self))
+                offset += 16 + length
+                if event.load(fromByteOffset: 4, as: Int32.self) & (IN_Q_OVERFLOW | IN_UNMOUNT) != 0 {
+                    isLost = true
+                }
+                guard !isLost, let node = nodes[event.load(as: Int32.self)] else { continue }
+                let used = strnlen((event + 16).assumingMemoryBound(to: CChar.self), length)
+                let name = [UInt8](UnsafeRawBufferPointer(start: event + 16, count: used))
+                if changes[node, default: []].insert(name).inserted { count += 1 }
+                if count > DirectoryWatch.namesMaximum { isLost = true }
+            }
+            // A buffer with room for one more event has emptied the queue. Later events are for the next call.
+            guard size > DirectoryWatch.bufferBytes - 512 else { return }
+        }
+        isLost = true
+    }
+
+    /// The changes since the last call; nil where some are unknown.
+    func take() -> [UInt64: Set<[UInt8]>]? {
+        drain()
+        defer { (changes, count, isLost) = ([:], 0, false) }
+        return isLost ? nil : changes
+    }
+
+    // MARK: Mounts
+
+    /// The lines of `/proc/self/mountinfo` for the mounts that hold these paths or lie beneath them. No event reports a new one.
+    static func mounts(of paths: [String], in table: [UInt8]) throws -> [[UInt8]] {
+        let mounts = table.split(separator: 10).map { line in
+            let place = MountTable.places(Array(line)).first ?? ""
+            return (line: Array(line), prefix: place == "/" ? place : place + "/")
+        }
+        var found: [[UInt8]] = []
+        for path in paths.map({ $0 + "/" }) {
+            let above = mounts.filter { path.hasPrefix($0.prefix) }
+            let beneath = mounts.filter { $0.prefix.hasPrefix(path) }
+            let holder = above.reversed().max { $0.prefix.count < $1.prefix.count }
+            for line in [holder?.line ?? []] + beneath.map(\.line) {
+                let fields = line.split(separator: 32).map { String(decoding: $0, as: UTF8.self) }
+                let type = fields.drop { $0 != "-" }.dropFirst().first ?? "an unknown file system"
+                guard !localTypes.contains(type) else { continue }
+                throw Obstacle(
+                    reason: CommandError(
+                        "\(type) doesn't report all changes", fix: "keep the volume on a local disk"))
+            }
+            found += (above + beneath).map(\.line)
+        }
+        return found
+    }
+}

@@ -1,0 +1,72 @@
+// The messages between a `ScanSession` and its worker, which are of the same release.
+
+import HostSupport
+import Primitives
+
+enum ScanMessage: Equatable {
+    enum Outcome: UInt64 {
+        case same, changed, late
+    }
+
+    /// Opens a session. A worker with other roots ends.
+    case begin([SnapshotRoot])
+    case pass(SnapshotScan.Pass)
+    case save
+    case read(node: UInt64, blocks: [UInt64])
+
+    /// Answers the first three; see `SnapshotScan` for `isWatching` and `obstacle`.
+    case state(Outcome, isWatching: Bool, obstacle: CommandError?)
+    case blocks([[UInt8]])
+    case failure(CommandError)
+
+    static let bytesMaximum = 16 << 20
+
+    func encoded() -> [UInt8] {
+        func numbers(_ values: some Sequence<UInt64>) -> CBOR { .array(values.map { .unsigned($0) }) }
+        func item(_ error: CommandError) -> CBOR { .texts([error.what, error.fix]) }
+        let parts: [CBOR] =
+            switch self {
+            case .begin(let roots): [.unsigned(0), .array(roots.map { .texts([$0.name, $0.path]) })]
+            case .pass(let pass):
+                [
+                    .unsigned(1), numbers(pass.mapped), pass.open.map { numbers($0) } ?? .null,
+                    pass.deadline.map { .unsigned(UInt64($0)) } ?? .null, .bool(pass.isThorough),
+                ]
+            case .save: [.unsigned(2)]
+            case .read(let node, let blocks): [.unsigned(3), .unsigned(node), numbers(blocks)]
+            case .state(let outcome, let isWatching, let obstacle):
+                [.unsigned(4), .unsigned(outcome.rawValue), .bool(isWatching), obstacle.map(item) ?? .null]
+            case .blocks(let blocks): [.unsigned(5), .byteStrings(blocks)]
+            case .failure(let error): [.unsigned(6), item(error)]
+            }
+        return CBOR.array(parts).encoded()
+    }
+
+    init(canonical bytes: [UInt8]) throws {
+        let (kind, fields) = try CBORFields.message(bytes)
+        func numbers(_ key: UInt64) throws -> [UInt64] { try fields.list(key) { $0.asUnsigned } }
+        func failure(_ key: UInt64) throws -> CommandError {
+            let pair = try CBORFields(array: fields[key])
+            return try CommandError(pair.text(0), fix: pair.text(1))
+        }
+        switch kind {
+        case 0:
+            self = .begin(
+                try fields.list(0) { item in
+                    let pair = try CBORFields(array: item)
+                    return try SnapshotRoot(name: pair.text(0), path: pair.text(1))
+                })
+        case 1:
+            self = .pass(
+                SnapshotScan.Pass(
+                    mapped: Set(try numbers(0)), open: (try? numbers(1)).map { Set($0) },
+                    deadline: fields[2]?.asUnsigned.map { Int(clamping: $0) }, isThorough: fields.isTrue(3)))
+        case 2: self = .save
+        case 3: self = try .read(node: fields.unsigned(0), blocks: numbers(1))
+        case 4: self = .state(try fields.choice(0), isWatching: fields.isTrue(1), obstacle: try? failure(2))
+        case 5: self = .blocks(try fields.byteStrings(0))
+        case 6: self = .failure(try failure(0))
+        default: throw fields.refusal()
+        }
+    }
+}

@@ -1,0 +1,117 @@
+// A snapshot's use of the worker that scans into a store. The worker of a home's store may outlive the session, with its
+// watches; the next session finds it behind a socket in the store.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import SystemIO
+
+final class ScanSession {
+    /// The reason why a volume with many files isn't watched.
+    private(set) var obstacle: CommandError?
+    private var isWatching = false
+    private var isSaved = false
+    private var stream = FramedStream(descriptor: -1)
+    /// The worker, where this session has started it.
+    private var process: pid_t?
+    private var mode: ScanServer.Mode
+    private let store: SnapshotStore
+
+    private var socketPath: String { ScanServer.socket(in: store.directory) }
+
+    init(into store: SnapshotStore, of roots: [SnapshotRoot]) throws {
+        self.store = store
+        mode = store.purpose == .own ? .stay : store.purpose == .live ? .live : .once
+        if mode == .stay, let socket = Socket.connected(to: socketPath, .datagrams, isBlocking: true) {
+            defer { close(socket) }
+            if (try? begin(roots, by: socket)) != nil { return }
+        }
+        unlink(socketPath)
+        // Each round is a job of the agent.
+        let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
+        defer { if agent >= 0 { close(agent) } }
+        let lasting = agent < 0 ? nil : lastingSockets()
+        if lasting == nil, mode == .stay { mode = .once }
+        guard let (own, other) = lasting ?? Socket.pair(.packets, isBlocking: true) else {
+            throw CommandError(
+                "no socket can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
+        }
+        defer { close(own) }
+        do {
+            defer { close(other) }
+            let task = [mode.rawValue, store.directory] + roots.flatMap { [$0.name, $0.path] }
+            process = try SnapshotWorker.spawn(task, input: other, output: mode == .stay ? agent : nil)
+        }
+        try begin(roots, by: own)
+    }
+
+    deinit {
+        hangUp()
+        guard !(mode == .stay && isSaved && isWatching) else { return }
+        unlink(socketPath)
+        if let process { ChildProcess.wait(for: process) }
+    }
+
+    private func lastingSockets() -> (Int32, Int32)? {
+        guard let bound = Socket.bound(to: socketPath, .datagrams, isBlocking: true) else { return nil }
+        if let own = Socket.connected(to: socketPath, .datagrams, isBlocking: true) { return (own, bound) }
+        close(bound)
+        return nil
+    }
+
+    private func hangUp() {
+        guard stream.descriptor >= 0 else { return }
+        shutdown(stream.descriptor, Int32(SHUT_RDWR))
+        close(stream.descriptor)
+    }
+
+    private func begin(_ roots: [SnapshotRoot], by socket: Int32) throws {
+        let (own, other) = try FramedStream.pair()
+        hangUp()
+        stream = own
+        // A failure shows as the end of the stream.
+        mesh_send(socket, [1] as [UInt8], 1, [other.descriptor, store.lock], 2)
+        close(other.descriptor)
+        _ = try ask(.begin(roots))
+    }
+
+    /// - Parameter deadline: by `monotonicMilliseconds`; nil outside of a pause.
+    func pass(_ writers: VolumeWriters, until deadline: Int? = nil) throws -> ScanMessage.Outcome {
+        isSaved = false
+        // Without a program to wait, a move's last pass and the like can afford not to trust the watches.
+        let pass = SnapshotScan.Pass(
+            mapped: writers.mappedFiles(),
+            open: isWatching ? OpenFiles.written(by: writers.processes()) : nil,
+            deadline: deadline, isThorough: writers.launches.isEmpty)
+        guard case .state(let outcome, _, _) = try ask(.pass(pass)) else { throw ScanSession.ended }
+        return outcome
+    }
+
+    func save() throws {
+        _ = try ask(.save)
+        isSaved = true
+    }
+
+    /// Reads blocks of a file as it is in the volume now.
+    func read(_ blocks: [Int], of node: UInt64) throws -> [[UInt8]] {
+        guard case .blocks(let contents) = try ask(.read(node: node, blocks: blocks.map { UInt64($0) }))
+        else {
+            throw ScanSession.ended
+        }
+        return contents
+    }
+
+    private static let ended = CommandError(
+        "the process that reads the volume has ended", fix: "see mesh check")
+
+    private func ask(_ request: ScanMessage) throws -> ScanMessage {
+        try? stream.send(request.encoded())
+        guard let answer = try? ScanMessage(canonical: try stream.receive(atMost: ScanMessage.bytesMaximum))
+        else {
+            throw ScanSession.ended
+        }
+        if case .failure(let error) = answer { throw error }
+        if case .state(_, let watches, let reason) = answer { (isWatching, obstacle) = (watches, reason) }
+        return answer
+    }
+}

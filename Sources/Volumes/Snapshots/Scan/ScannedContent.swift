@@ -1,0 +1,127 @@
+// The content of a scan's files: their copies in the store, and the hashes of their blocks.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+
+final class ScannedContent {
+    private static let chunkBytes = 32 * SnapshotIndex.blockBytes
+
+    private let index: PagedIndex
+    /// Blocks whose hashes are out of date. Hashing them can wait until the pause is over.
+    private var unhashed: [UInt64: Set<Int>] = [:]
+    private let live = UnsafeMutableRawPointer.allocate(byteCount: chunkBytes, alignment: 4_096)
+    private let kept = UnsafeMutableRawPointer.allocate(byteCount: chunkBytes, alignment: 4_096)
+    private var uncheckedBytes = 0
+
+    init(of index: PagedIndex) { self.index = index }
+
+    deinit {
+        live.deallocate()
+        kept.deallocate()
+    }
+
+    /// Gives a file as many hashes as its size needs, beginning with those of its former node.
+    func resize(_ id: UInt64, _ node: inout SnapshotIndex.Node, from former: SnapshotIndex.Node?) {
+        let old = former.flatMap { $0.isFile ? $0 : nil } ?? SnapshotIndex.Node()
+        node.content = old.content
+        guard old.size != node.size else { return }
+        let count = node.blocks * SnapshotIndex.hashBytes
+        node.content =
+            old.content.prefix(count) + [UInt8](repeating: 0, count: max(0, count - old.content.count))
+        unhashed[id, default: []].formUnion(min(old.size, node.size) / SnapshotIndex.blockBytes..<node.blocks)
+    }
+
+    private static var unreadable: CommandError {
+        CommandError("a file of the volume can't be read: \(errorText(errno))", fix: "check its disk")
+    }
+
+    /// Writes the blocks of a file that differ from its copy.
+    ///
+    /// - Parameter step: is called before each read.
+    func copy(_ file: Int32, size: Int, to id: UInt64, _ step: () throws -> Void) throws {
+        let path = SnapshotStore.file(id, in: index.directory)
+        let copy = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+        defer { if copy >= 0 { close(copy) } }
+        guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskSpace.failure(path) }
+        let block = SnapshotIndex.blockBytes
+        var offset = 0
+        while offset < size {
+            try step()
+            offset = min(mesh_next_data(file, offset, size), mesh_next_data(copy, offset, size), size)
+            guard offset < size else { return }
+            offset -= offset % block
+            let wanted = min(ScannedContent.chunkBytes, size - offset)
+            let count = pread(file, live, wanted, offset)
+            guard count >= 0, pread(copy, kept, count, offset) == count else {
+                throw ScannedContent.unreadable
+            }
+            for start in stride(from: 0, to: count, by: block) {
+                let length = min(block, count - start)
+                guard memcmp(live + start, kept + start, length) != 0 else { continue }
+                if uncheckedBytes <= 0 {
+                    uncheckedBytes = ScannedContent.chunkBytes
+                    try DiskSpace.need(uncheckedBytes, at: index.directory)
+                }
+                uncheckedBytes -= max(length, 4_096)
+                unhashed[id, default: []].insert((offset + start) / block)
+                guard pwrite(copy, live + start, length, offset + start) == length else {
+                    throw DiskSpace.failure(path)
+                }
+            }
+            offset += wanted
+        }
+    }
+
+    /// Hashes the blocks of the copies that have changed.
+    func hashCopies(_ step: () throws -> Void) throws {
+        for id in unhashed.keys.sorted() {
+            let file = open(SnapshotStore.file(id, in: index.directory), O_RDONLY | O_CLOEXEC)
+            defer { if file >= 0 { close(file) } }
+            try index.change(id) { named in
+                for block in unhashed[id]?.sorted() ?? [] where named.node.isFile && block < named.node.blocks
+                {
+                    try step()
+                    let length = named.node.length(of: block)
+                    guard pread(file, kept, length, block * SnapshotIndex.blockBytes) == length else {
+                        throw CommandError(
+                            "the snapshot can't be read: \(errorText(errno))", fix: "check its disk")
+                    }
+                    let hash = SnapshotIndex.hash(UnsafeRawBufferPointer(start: kept, count: length))
+                    named.node.content.replaceSubrange(
+                        block * hash.count..<(block + 1) * hash.count, with: hash)
+                }
+            }
+        }
+        unhashed = [:]
+    }
+
+    // MARK: Without copies
+
+    /// The hashes of all blocks of a file in the volume.
+    func hashes(of file: Int32, as node: SnapshotIndex.Node) throws -> [UInt8] {
+        var hashes: [UInt8] = []
+        var data = -1
+        for block in 0..<node.blocks {
+            let offset = block * SnapshotIndex.blockBytes
+            if data < offset { data = mesh_next_data(file, offset, node.size) }
+            if min(data, node.size) >= offset + SnapshotIndex.blockBytes {
+                hashes += SnapshotIndex.zeroHash
+            } else {
+                hashes += try read(block, of: file, as: node).withUnsafeBytes(SnapshotIndex.hash)
+            }
+        }
+        return hashes
+    }
+
+    /// A block of a file in the volume, with zeros in place of the bytes that the file has lost.
+    ///
+    /// - Parameter file: nil where it is gone.
+    func read(_ block: Int, of file: Int32?, as node: SnapshotIndex.Node) throws -> [UInt8] {
+        var bytes = [UInt8](repeating: 0, count: node.length(of: block))
+        if let file, pread(file, &bytes, bytes.count, block * SnapshotIndex.blockBytes) < 0 {
+            throw ScannedContent.unreadable
+        }
+        return bytes
+    }
+}

@@ -1,0 +1,15 @@
+import HostClient
+
+/// The part of a `HostLink` that the transfer of a snapshot uses.
+protocol SnapshotLink {
+    func send(_ message: [UInt8]) throws
+    func receive(atMost limit: Int) throws -> [UInt8]
+    /// Throws the other side's refusal.
+    func answer(within seconds: Int) throws -> HostMessage
+}
+
+extension SnapshotLink {
+    func answer() throws -> HostMessage { try answer(within: HostLink.workSeconds) }
+}
+
+extension HostLink: SnapshotLink {}

@@ -1,0 +1,81 @@
+// Sends another host the parts of a snapshot that it lacks.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+
+struct SnapshotSender {
+    /// Reads some blocks of a node from the volume itself.
+    typealias LiveReader = (_ blocks: [Int], _ node: UInt64) throws -> [[UInt8]]
+
+    /// Equal for two snapshots exactly where their content is.
+    let digest: [UInt8]
+    private let index: PagedIndex
+    /// Stays locked.
+    private let store: SnapshotStore
+    private let isDraft: Bool
+    private let readLive: LiveReader?
+
+    /// The size of all files.
+    var bytes: Int { Int(clamping: index.root.bytes) }
+
+    init(_ snapshot: Snapshot) throws {
+        try self.init(snapshot.store, isDraft: snapshot.isDraft, readLive: snapshot.liveReader?.read)
+    }
+
+    init(_ store: SnapshotStore, isDraft: Bool, readLive: LiveReader?) throws {
+        self.store = store
+        self.isDraft = isDraft
+        self.readLive = readLive
+        let root = try FileContent.read(store.directory + "/index", atMost: HostMessage.bytesMaximum)
+        index = PagedIndex(try IndexRoot(canonical: root), in: store.directory)
+        digest = index.digest
+    }
+
+    /// Makes the offer, and returns once the other host has the snapshot on its disk. A draft ends the link.
+    func send(_ offer: HostMessage, over link: some SnapshotLink) throws {
+        try link.send(offer.encoded())
+        switch try link.answer() {
+        case .done: return
+        case .morePages:
+            try link.send(HostMessage.root(index.root.encoded(), isDraft: isDraft).encoded())
+        // 0.2.0 would take a draft for a copy.
+        case .more where isDraft: return
+        case .more: try link.send(try index.whole().encoded())
+        default: throw HostMessage.unexpected
+        }
+        while true {
+            switch try link.answer() {
+            case .pages(let hashes): for hash in hashes { try link.send(try index.bytes(of: hash)) }
+            case .blocks(let files): for numbers in files { try send(blocks: numbers, over: link) }
+            case .done:
+                // The holder's refusal of the draft follows.
+                if isDraft { _ = try? link.answer() }
+                return
+            default: throw HostMessage.unexpected
+            }
+        }
+    }
+
+    /// - Parameter numbers: a file's node, then some of its blocks.
+    private func send(blocks numbers: [UInt64], over link: some SnapshotLink) throws {
+        guard numbers.count > 1 else { return }
+        guard let node = try index.node(numbers[0])?.node, node.isFile,
+            numbers.dropFirst().allSatisfy({ $0 < node.blocks })
+        else { throw HostMessage.unexpected }
+        let blocks = numbers.dropFirst().map { Int($0) }
+        if let readLive {
+            for start in stride(from: 0, to: blocks.count, by: 64) {
+                for content in try readLive(Array(blocks[start...].prefix(64)), numbers[0]) {
+                    try link.send(content)
+                }
+            }
+            return
+        }
+        let file = try CopiedFile(SnapshotStore.file(numbers[0], in: index.directory), O_RDONLY)
+        for block in blocks {
+            try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
+        }
+    }
+}
