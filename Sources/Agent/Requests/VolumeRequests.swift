@@ -17,6 +17,7 @@ final class VolumeRequests {
     let hosts: DomainHosts
     /// The link to the host that a move goes to, kept from the first pass for the last one.
     private var target: HostLink?
+    private let move = MoveSource()
     /// See `MoveStop`.
     private var resumptions: [[UInt8]] = []
 
@@ -164,11 +165,15 @@ final class VolumeRequests {
         let link =
             try target.flatMap { $0.peer.host == host ? $0 : nil }
             ?? CommandError.at(host) { try HostLink(to: host, paths) }
-        target = link
-        let sender = try CopySender(group, tries: 5, paths)
+        let sender = try CopySender(group, tries: 5, paths, move: move)
+        target = sender.isDraft ? nil : link
+        guard !isLast || !sender.isDraft else {
+            throw CommandError("a program there has begun to write to the volume", fix: "try again")
+        }
         try CommandError.at(host) { try sender.send(over: link) }
         if isLast {
-            try KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
+            // A full disk may have no room for the receipt. The volumes are then set aside, and not removed.
+            try? KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
             resumptions = []
         }
         return sender.answer([host])

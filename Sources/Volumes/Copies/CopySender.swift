@@ -21,16 +21,23 @@ package struct CopySender {
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
+    /// See `MoveSource`. A draft is no copy, and its link can't be used again.
+    package var isDraft: Bool { snapshot.isDraft }
+
     /// Takes the snapshot.
-    package init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
+    package init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource? = nil) throws {
         let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         guard !volumes.isEmpty else {
             throw CommandError("it has no data of \(group.title)", fix: "start the service first")
         }
-        let store = try SnapshotStore(.own, of: group.volumes, in: paths)
-        guard let snapshot = try Snapshot(of: volumes, in: store, tries: tries, paths) else {
-            throw Snapshot.tooBusy
-        }
+        let taken =
+            if let move {
+                try move.snapshot(of: volumes, among: group.volumes, tries: tries, paths)
+            } else {
+                try Snapshot(
+                    of: volumes, in: SnapshotStore(.own, of: group.volumes, in: paths), tries: tries, paths)
+            }
+        guard let snapshot = taken else { throw Snapshot.tooBusy }
         self.group = group
         self.paths = paths
         self.snapshot = snapshot

@@ -35,7 +35,9 @@ package enum FormerHome {
     package static func retire(_ group: VolumeGroup, _ paths: MeshPaths) throws {
         let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024)
         let isMoved =
-            receipt != nil && receipt == (try? CopySender(group, tries: 1, paths))?.receipt(from: group.home)
+            receipt != nil
+            && receipt
+                == (try? CopySender(group, tries: 1, paths, move: MoveSource()))?.receipt(from: group.home)
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
         // The service may be moving back here meanwhile, which takes the same lock.
         for volume in older(group, paths) {

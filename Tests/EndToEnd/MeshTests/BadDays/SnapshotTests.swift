@@ -1,0 +1,169 @@
+// Copies and moves of many files, from a full disk, and beside 0.2.0.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite("Snapshots that follow change", .scheduled(.medium))
+struct SnapshotTests {
+    private static let slow = Duration.seconds(180)
+
+    /// Starts `p/db` with the volume `p/data` on the first host, and lets the second one join.
+    private func start(_ program: String, copies: Int, as user: String = "root", on hosts: [Host])
+        async throws
+    {
+        let a = hosts[0]
+        try await a.type(
+            "image", "import", try await ImageMaker(mesh: a.mesh).make("box", ["sh", "busybox"]), "box")
+        try a.mesh.write(
+            """
+            name: p
+            volumes: {data: {}}
+            services:
+              db:
+                image: box
+                user: \(user)
+                command: [sh, -c, "\(program)"]
+                volumes: [data:/data]
+                x-mesh: {copies: \(copies)}
+
+            """, to: "compose.yaml")
+        try await a.type("apply")
+        _ = try await shell("[ -e /data/rows ]", a)
+        try await DataTests().join([hosts[1]], to: a)
+        for host in hosts {
+            try await eventually("all agents", within: Self.slow) {
+                try await host.mesh("status").output.contains("mesh/agent-\(host.name)")
+            }
+        }
+    }
+
+    private func shell(_ script: String, _ host: Host) async throws -> String {
+        try await awaited("the service to answer", within: Self.slow) {
+            let outcome = try await host.mesh("exec", "p/db", "sh", "-c", script)
+            return outcome.isSuccess ? outcome.line : nil
+        }
+    }
+
+    private func volume(_ words: String..., on host: Host) async throws {
+        let outcome = try await host.start(["mesh", "volume"] + words, as: "volume").outcome(
+            within: Self.slow)
+        try #require(outcome.isSuccess, "\(words): \(outcome)")
+    }
+
+    private func awaitCopy(on holder: Host, seenBy home: Host) async throws {
+        try await eventually("a copy on \(holder.name)", within: Self.slow) {
+            try await DataTests().holders(of: "p/data", home) == [holder.name]
+        }
+    }
+
+    private func text(_ name: String, on host: Host) -> String? {
+        try? String(contentsOfFile: "\(host.mesh.state)/volumes/p/data/\(name)", encoding: .utf8)
+    }
+
+    /// The processes of a host whose arguments have these words in a row.
+    private func processes(_ words: String..., on host: Host) async -> [pid_t] {
+        await host.processes().filter { process in
+            let line = FileManager.default.contents(atPath: "/proc/\(process)/cmdline") ?? Data()
+            return String(decoding: line, as: UTF8.self).contains(words.joined(separator: "\0"))
+        }.sorted()
+    }
+
+    private static let idle = "trap 'exit 0' TERM; busybox sleep infinity & wait"
+
+    @Test(
+        "an ordinary user's worker watches many files between two copies, visits the changes alone, and ends with the agent"
+    )
+    func manyFiles() async throws {
+        try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
+            let a = hosts[0]
+            let b = hosts[1]
+            // No event names the file behind descriptor 3.
+            let program =
+                "cd /data; busybox mkdir -p many old; for n in `busybox seq 20000`; do : >many/$$n; done; "
+                + "exec 3>>gone; busybox ln gone old/open; busybox rm gone; trap 'echo silent >&3; : >done' USR1; "
+                + "echo $$$$ >rows; busybox sleep infinity & while :; do wait; done"
+            try await start(program, copies: 2, as: "www-data", on: hosts)
+            try await awaitCopy(on: b, seenBy: a)
+            try await volume("copy", "p/data", on: a)
+            let worker = await processes("volume-files", "stay", on: a)
+            try #require(!worker.isEmpty)
+
+            _ = try await shell(
+                "cd /data; echo changed >many/7; busybox rm many/8; busybox mv old new; kill -USR1 `busybox cat rows`",
+                a)
+            _ = try await shell("[ -e /data/done ]", a)
+            // Only a pass over everything would find this write before the hour is over.
+            let state = a.mesh.state
+            try await a.succeed([
+                "sh", "-c", "ln $0 $1; echo outside >$1", state + "/volumes/p/data/many/9", state + "/link",
+            ])
+            try await volume("copy", "p/data", on: a)
+            #expect(await processes("volume-files", "stay", on: a) == worker)
+            try await a.cutOff()
+            try await volume("restore", "p/data", on: b)
+            #expect(text("many/7", on: b) == "changed\n" && text("many/8", on: b) == nil)
+            #expect(text("many/20000", on: b) == "" && text("new/open", on: b) == "silent\n")
+            #expect(text("many/9", on: b) == "")
+
+            for agent in await processes("host-agent", on: a) { Glibc.kill(agent, SIGKILL) }
+            try await eventually("the worker to end") {
+                Set(await processes("volume-files", "stay", on: a)).isDisjoint(with: worker)
+            }
+        }
+    }
+
+    @Test("a running service moves from a full disk with its last writes, and the room is given back")
+    func fullDisk() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let a = hosts[0]
+            let b = hosts[1]
+            let disk = a.mesh.state + "/volumes"
+            try await a.succeed(["mkdir", "-p", "-m", "700", a.mesh.state, disk])
+            try await a.succeed(["mount", "-t", "tmpfs", "-o", "size=16m,mode=700", "mesh-test", disk])
+            defer { umount2(disk, Int32(MNT_DETACH)) }
+            let program =
+                "cd /data; [ -e large ] || busybox head -c 10000000 /dev/urandom >large; echo start >>rows; "
+                + "trap 'echo last >>rows; exit 0' TERM; busybox sleep infinity & wait"
+            try await start(program, copies: 1, on: hosts)
+            let large = try #require(FileManager.default.contents(atPath: disk + "/p/data/large"))
+            try await eventually("the volume's record") {
+                try FileManager.default.contentsOfDirectory(atPath: disk).contains(".records")
+            }
+            try await a.succeed(["sh", "-c", "! cat /dev/zero >\(disk)/.filler"])
+
+            try await volume("move", "p/data", "b", on: a)
+            try await eventually("the start on b") { text("rows", on: b) == "start\nlast\nstart\n" }
+            #expect(FileManager.default.contents(atPath: b.mesh.state + "/volumes/p/data/large") == large)
+            try await eventually("the volume to leave a") { text("rows", on: a) == nil }
+        }
+    }
+
+    @Test(
+        "a copy goes to 0.2.0 and comes from it, also from an agent of 0.2.0 that starts this release's worker"
+    )
+    func released() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let a = hosts[0]
+            let b = hosts[1]
+            try await b.installSecondRelease()
+            try await start("echo start >>/data/rows; \(Self.idle)", copies: 2, on: hosts)
+            try await awaitCopy(on: b, seenBy: a)
+            try await volume("move", "p/data", "b", on: a)
+            try await eventually("the start on b") { text("rows", on: b) == "start\nstart\n" }
+            try await awaitCopy(on: a, seenBy: b)
+
+            try await b.install(try Executables.directory.get())
+            _ = try await shell("echo installed >>/data/rows", b)
+            try await volume("copy", "p/data", on: a)
+            try await b.upgrade()
+            _ = try await shell("echo upgraded >>/data/rows", b)
+            try await eventually("the move back", within: Self.slow) {
+                try await a.mesh("volume", "move", "p/data", "a").isSuccess
+            }
+            try await eventually("the start on a") {
+                text("rows", on: a) == "start\nstart\ninstalled\nupgraded\nstart\n"
+            }
+        }
+    }
+}
