@@ -23,26 +23,35 @@ package final class CopySender {
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
+    /// See `MoveSource`. A draft is no copy, and its link can't be used again.
+    package var isDraft: Bool { snapshot.isDraft }
+
     /// Takes the snapshot, if the volumes are the right ones.
-    package convenience init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
+    package convenience init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource? = nil)
+        throws
+    {
         try VolumeExaminer(group, paths).verify(group)
-        try self.init(unverified: group, tries: tries, paths)
+        try self.init(unverified: group, tries: tries, paths, move: move)
     }
 
     /// Takes a snapshot of a former home's volumes, which is only compared.
     convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
-        try self.init(unverified: group, tries: 1, paths)
+        try self.init(unverified: group, tries: 1, paths, move: MoveSource())
     }
 
-    private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
+    private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: MoveSource?) throws {
         let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
         guard !volumes.isEmpty else {
             throw CommandError("it has no data of \(group.title)", fix: "start the service first")
         }
-        let store = try SnapshotStore(.own, of: group.volumes, in: paths)
-        guard let snapshot = try Snapshot(of: volumes, in: store, tries: tries, paths) else {
-            throw Snapshot.tooBusy
-        }
+        let taken =
+            if let move {
+                try move.snapshot(of: volumes, among: group.volumes, tries: tries, paths)
+            } else {
+                try Snapshot(
+                    of: volumes, in: SnapshotStore(.own, of: group.volumes, in: paths), tries: tries, paths)
+            }
+        guard let snapshot = taken else { throw Snapshot.tooBusy }
         self.group = group
         self.paths = paths
         self.snapshot = snapshot
