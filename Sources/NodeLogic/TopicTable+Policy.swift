@@ -89,6 +89,20 @@ extension TopicTable {
         for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
+    /// The messages for a host that the policy has removed. It may fetch that policy, and nothing else.
+    ///
+    /// - Parameter message: the host's last message; nil when it has just connected.
+    package func removalMessages(after message: NodeMessage?) -> [NodeMessage] {
+        guard let policy else { return [] }
+        switch message {
+        case nil: return policy.store.heads.map { .policy(.head($0)) }
+        case .policy(.request(let head, let offset))?:
+            return policy.answer(head, from: Int(offset), partBytes: Limits.policyPartBytesBetweenNodes)
+                .compactMap { if case .beacon = $0 { nil } else { NodeMessage.policy($0) } }
+        default: return []
+        }
+    }
+
     // MARK: Results of the exchange
 
     private mutating func follow(

@@ -69,7 +69,8 @@ final class Runner {
     var watchers = Watchers<WatchedState>()
     var instances: InstanceSearch
     var volumeUses: VolumeUses
-    private var hostAgent = HostAgentProcess()
+    var hostAgent = HostAgentProcess()
+    var dismissal: DismissalWatch
     /// The last deadline that each launch with a lease was told.
     var leaseDeadlines: [Slot: MonotonicTime] = [:]
     /// See `giveUpStrandedChanges`.
@@ -101,6 +102,7 @@ final class Runner {
         own = Placing(own: files.paths, log: log)
         instances = InstanceSearch(paths: files.paths)
         volumeUses = VolumeUses(paths: files.paths)
+        dismissal = DismissalWatch(files.paths)
         history = HistoryState(files.paths)
         alerting = Alerting(files.paths)
         troubles = HostTroubles(
@@ -137,7 +139,7 @@ final class Runner {
             }
             killLateEndings(at: MonotonicTime.current())
             tendHistory(at: MonotonicTime.current())
-            hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
+            if dismissal.current == nil { hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current()) }
             notifyWatchers()
             if isEnding || isClosing && !supervisor.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: MonotonicTime.current()) { return }

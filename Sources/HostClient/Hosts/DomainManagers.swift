@@ -11,6 +11,8 @@ import Workloads
 package struct DomainManagers {
     package let files: TrustFiles
     package let hosts: [KnownHost]
+    /// See `HostMembership.problem`.
+    let problem: Finding?
     private let revoked: Set<[UInt8]>
 
     /// Nil where there is no trust domain yet. Without a node no host is known.
@@ -19,6 +21,7 @@ package struct DomainManagers {
         self.files = files
         hosts = (try? NodeQuery.hosts(paths)) ?? []
         revoked = HeldPolicy.revokedKeyIDs(paths)
+        problem = HostMembership.problem(paths)
     }
 
     package var roster: ManagerRoster { files.bundle.roster }
@@ -31,13 +34,6 @@ package struct DomainManagers {
         roster.managers.contains { $0.hostKeyID == ownKeyID }
             || files.hasRootKey && !roster.removals.contains { $0.hostKeyID == ownKeyID }
     }
-
-    var isRemoved: Bool {
-        roster.removals.contains { $0.hostKeyID == ownKeyID } || ownKeyID.map(revoked.contains) == true
-    }
-
-    static let startAtBoot =
-        "it comes back by a new join token of mesh invite on a manager, and mesh join --leave"
 
     package var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
 
@@ -75,6 +71,8 @@ package struct DomainManagers {
 
     /// Advice for a domain without a reachable manager. Nil where a manager answers, or the root is kept offline.
     package var wayOut: String? {
+        // The managers may be well, and refuse this host.
+        guard problem == nil else { return nil }
         guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && manages($0) }) else {
             return nil
         }
@@ -95,7 +93,7 @@ package struct DomainManagers {
 
     /// Advice for a host that is no manager.
     var advice: String {
-        if isRemoved { return "this host was removed; \(DomainManagers.startAtBoot)" }
+        if let problem { return "\(problem.text); \(problem.fix)" }
         if let wayOut { return wayOut }
         let names = hosts.filter { $0.isHere && manages($0) }.map(\.name)
         guard names.isEmpty else { return "do it on \(names.joined(separator: " or "))" }

@@ -12,7 +12,7 @@ package enum OperatingHosts {
     /// - Parameter subcommand: by which a key is made here, and signed where the root is.
     package static func advice(_ paths: MeshPaths, or subcommand: String) -> String {
         let domain = try? DomainManagers(paths)
-        if let domain, domain.isRemoved { return domain.advice }
+        if let domain, domain.problem != nil { return domain.advice }
         let able = (domain?.hosts ?? []).filter {
             !$0.isOwn && ($0.mayOperate || domain?.manages($0) == true)
         }
@@ -29,13 +29,8 @@ package enum OperatingHosts {
 
     /// Nothing for a domain of one host.
     package static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard !OriginalHost.isReplaced(paths) else {
-            return [.bad("host", HostRestoration.refusal.what, fix: HostRestoration.refusal.fix)]
-        }
+        if let problem = HostMembership.problem(paths) { return [problem] }
         guard let domain = try? DomainManagers(paths) else { return [] }
-        guard !domain.isRemoved else {
-            return [.bad("host", "this host was removed", fix: DomainManagers.startAtBoot)]
-        }
         if let wayOut = domain.wayOut {
             return [
                 .note("managers", "no manager answers: nobody can invite, or renew certificates", fix: wayOut)

@@ -32,12 +32,6 @@ package enum OriginalHost {
         return HostRestoration(canonical: bytes, of: issuer)
     }
 
-    /// Whether this machine is an original that has stood down.
-    static func isReplaced(_ paths: MeshPaths) -> Bool {
-        guard let issuer = (try? TrustFiles(paths))?.issuer else { return false }
-        return restoration(in: paths.replacedFile, of: issuer.signingKey) != nil
-    }
-
     private static func answers(at endpoint: Endpoint, _ credential: Credential, _ ephemeral: X25519KeyPair)
         -> Bool
     {

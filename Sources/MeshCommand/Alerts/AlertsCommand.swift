@@ -27,6 +27,7 @@ struct AlertsShow: Command {
         let hosts = try runner.flatMap { try DomainHosts($0) }
         let alerts = try StoredAlerts(options.directories.paths)
         let troubles = runner == nil ? [] : alerts.status.troubles
+        let problem = HostMembership.problem(options.directories.paths)
         let findings = alerts.findings(hosts, isRunning: runner != nil)
         let exitCode: Int32 = troubles.isEmpty && !findings.contains { $0.state == .bad } ? 0 : 1
         let waiting = alerts.settings.receivers.map { receiver in
@@ -44,8 +45,9 @@ struct AlertsShow: Command {
                 "troubles": .list(troubles.map(\.json)), "receivers": .list(receivers),
                 "senders": .list(alerts.status.senders.map { .text($0) }),
             ])
-            return CommandOutput(text: "\(json)\n", exitCode: exitCode)
+            return CommandOutput(text: "\(json)\n", exitCode: exitCode).failing(by: problem)
         }
+        if let problem { return CommandOutput(text: "").failing(by: problem) }
         var lines = troubles.isEmpty ? ["There is no trouble."] : troubles.map(\.line)
         if StoredAlerts.isWithoutRight(hosts) {
             lines.append("Only managers know the receivers of alerts (mesh hosts).")

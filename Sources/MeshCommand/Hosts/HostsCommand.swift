@@ -37,6 +37,12 @@ struct HostsList: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
+        var output = try list()
+        output.warning += HostMembership.problem(options.directories.paths)?.warning ?? ""
+        return output
+    }
+
+    private func list() throws -> CommandOutput {
         let report = try HostsReport(options.directories.paths)
         if options.json { return CommandOutput(text: "\(report.json)\n") }
         let hosts: [KnownHost] = report.hosts

@@ -24,6 +24,10 @@ struct Ps: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
+        try report().failing(by: HostMembership.problem(options.directories.paths))
+    }
+
+    private func report() throws -> CommandOutput {
         let runner: RunnerClient? = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
         if wide, let runner, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilHeard()

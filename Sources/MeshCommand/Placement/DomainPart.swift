@@ -9,12 +9,21 @@ import Workloads
 
 enum DomainPart {
     static func leave(_ directories: DirectoryOptions) throws(CommandError) {
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value), try runner.takesPart()
-        else { return }
-        let names = [WorkloadName.domainStore] + (try ImageHost.kept(runner))
-        for name in names { _ = try runner.ask(.forget(name)) }
-        try DomainHosts(own: runner).waitUntilEnded(names)
-        try endCarriers(runner.paths)
+        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) else { return }
+        let takesPart = try runner.takesPart()
+        if takesPart {
+            let names = [WorkloadName.domainStore] + (try ImageHost.kept(runner))
+            for name in names { _ = try runner.ask(.forget(name)) }
+            try DomainHosts(own: runner).waitUntilEnded(names)
+        }
+        // A host that has just heard of its removal is still ending its programs.
+        let isDismissed = HostMembership.dismissal(runner.paths) != nil
+        if isDismissed {
+            try runner.wait(deadline: monotonicMilliseconds() + 60_000) { () throws(CommandError) in
+                try runner.list().allSatisfy { $0.process == 0 && $0.state != .waiting }
+            }
+        }
+        if takesPart || isDismissed { try endCarriers(runner.paths) }
     }
 
     /// The agent ends with its workload, and has none in a host that takes no part.

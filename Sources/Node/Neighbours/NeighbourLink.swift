@@ -38,6 +38,8 @@ final class NeighbourLink: ChannelInboundHandler {
     private var tellsClockAt = MonotonicTime.current() + Limits.pingDuration
     /// Statements about managers that the neighbour has sent.
     var statements: [[UInt8]] = []
+    /// The other host was removed, and the link lasts only to show it that.
+    var isShownRemoval = false
 
     init(
         _ neighbour: TopicTable.Neighbour, seed: String?, session: NodeSession,

@@ -32,13 +32,25 @@ extension Neighbours {
         perform(neighbourhood.avoid(neighbour, because: fault, at: MonotonicTime.current()))
     }
 
+    // MARK: Removed hosts
+
+    private static let removal = "the policy in force has removed this host"
+
     /// Disconnects neighbours that the policy has removed, after giving them time to hear of it.
     func part(from revoked: Set<[UInt8]>) {
         for link in links.values where link.isOf(revoked) {
-            eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
-                link.close("the policy in force has removed this host")
-            }
+            eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { link.close(Neighbours.removal) }
         }
+    }
+
+    /// Lets a host that was away during its removal fetch the signed statements and policy. It never becomes a neighbour.
+    func showRemoval(to link: NeighbourLink) {
+        guard let bundle = delegate.bundle, !bundle.roster.isDisputed(by: link.session.offeredStatements)
+        else { return link.close(Neighbours.removal) }
+        link.isShownRemoval = true
+        tellManagers(of: bundle, to: link)
+        delegate.removalMessages(after: nil).forEach(link.send)
+        eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) { link.close(Neighbours.removal) }
     }
 
     // MARK: Trying ports

@@ -36,7 +36,8 @@ extension Neighbours {
     }
 
     func learn(fromClosed link: NeighbourLink) {
-        let offered = link.wasEstablished ? link.statements : link.session.offeredStatements
+        // A host whose root was removed completes its side of the handshake, and hears nothing after it.
+        let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
         guard !offered.isEmpty else { return }
         learning.ofOutsiders = (learning.ofOutsiders + offered).suffix(Limits.managerStatementsMaximum)
         learnSoon()

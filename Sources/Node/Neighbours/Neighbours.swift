@@ -40,6 +40,8 @@ protocol NeighboursDelegate: AnyObject {
     var furtherCallees: [RelayedCallee] { get }
     /// Whether the policy in force has removed the host of this link.
     func isRemoved(_ link: NeighbourLink) -> Bool
+    /// See `TopicTable.removalMessages`.
+    func removalMessages(after message: NodeMessage?) -> [NodeMessage]
     /// Whether the policy in force has all hosts of the domain look for each other on the internet.
     var isSearchedOnInternet: Bool { get }
 }
@@ -362,13 +364,12 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Links
 
     func established(_ link: NeighbourLink) {
+        // A removed host keeps its slot among the handshakes, which bounds its connections.
+        guard !delegate.isRemoved(link) else { return showRemoval(to: link) }
         handshakes.leave(link.neighbour)
         if let seed = link.seed, !neighbourhood.isWanted(seed) { return link.close(Self.unwanted) }
         guard established.count < Limits.neighboursMaximum else {
             return link.close("there are \(Limits.neighboursMaximum) neighbours already")
-        }
-        guard !delegate.isRemoved(link) else {
-            return link.close("the policy in force has removed this host")
         }
         if let host = link.hostName, neighbourhood.avoids(host, at: MonotonicTime.current()) {
             return link.close("it was replaced for its faults not long ago")
@@ -398,6 +399,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func received(_ message: NodeMessage, from link: NeighbourLink) {
         if case .manager(let statement) = message { return heard(statement: statement, from: link) }
+        guard !link.isShownRemoval else {
+            return delegate.removalMessages(after: message).forEach(link.send)
+        }
         delegate.handleNeighbour(.neighbourSaid(link.neighbour, message))
     }
 

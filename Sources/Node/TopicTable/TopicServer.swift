@@ -150,6 +150,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     var furtherCallees: [RelayedCallee] { table.furtherCallees }
 
     func isRemoved(_ link: NeighbourLink) -> Bool { link.isOf(table.revokedIssuers) }
+    func removalMessages(after message: NodeMessage?) -> [NodeMessage] { table.removalMessages(after: message) }
 
     var isSearchedOnInternet: Bool { table.signedPolicy?.document.discovery == .internet }
 

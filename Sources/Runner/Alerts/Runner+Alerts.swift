@@ -9,6 +9,10 @@ import SystemIO
 extension Runner {
     func tendAlerts(at now: MonotonicTime) {
         defer { alerting.save() }
+        guard dismissal.current == nil else {
+            alerting.next = nil
+            return
+        }
         let mine = troubles.all(on: hostName)
         let isManager = placing == nil || history.managers.own != nil
         placing?.reports.own = HostReport(revision: isManager ? alerting.status.revision : 0, troubles: mine)

@@ -76,6 +76,7 @@ extension Runner {
     private func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
         if placing.scope == .host, let spec = (try? PlacementOrder(unsigned: bytes))?.spec {
             try refuseExcess(spec)
+            if case .run(_, false, _)? = PlacementOrder(accepted: bytes)?.subject { try refuseIfDismissed() }
         }
         let isFirst = PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
         let order = try acceptRecording(bytes, placing)
@@ -119,6 +120,7 @@ extension Runner {
 
     /// Starts the workload whose state all hosts share, and keeps it from now on.
     private func takePart() throws(RunnerFailure) {
+        try refuseIfDismissed()
         let domain = try Placing(domain: files.paths, log: log)
         let configuration = """
             mesh: 1

@@ -34,6 +34,13 @@ struct HostAgentProcess {
         if isNeeded { process = HostAgentProcess.start(launch) }
     }
 
+    /// The agent's jobs end with it.
+    mutating func end() {
+        if let process { ChildProcess.killAndReap(process) }
+        process = nil
+        startsAt = nil
+    }
+
     private static func hasBackups(_ placing: Placing) -> Bool {
         placing.works.values.contains { $0.placement.data.backup != nil }
     }

@@ -36,28 +36,3 @@ extension Placing {
         replacement = heard
     }
 }
-
-extension Runner {
-    /// Volumes and orders stay on the disk.
-    func standDown(for replacement: HostRestoration) {
-        log(HostRestoration.refusal.what)
-        do throws(RunnerFailure) {
-            try checked(FileBytes.replace(files.paths.replacedFile, with: replacement.encoded))
-        } catch {
-            log("\(error)")
-        }
-        leaveDomain()
-        let now = MonotonicTime.current()
-        for entry in supervisor.kept.values where entry.placement.scope == .domain {
-            end(entry, isStop: false, at: now)
-        }
-        for (order, _) in own.orders.values {
-            guard case .run(let spec, _, let turn) = order.subject else { continue }
-            let isOfMesh = IdentityPattern.meshOwn.matches(spec.workload)
-            let next = PlacementOrder(
-                domain: nil, issuedAt: WallTime.current(),
-                subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
-            _ = try? own.accept(next.unsigned(), at: now)
-        }
-    }
-}

@@ -76,9 +76,6 @@ final class Placing {
                 "\(paths.withDomain.issuerCertificateFile) doesn't say which host this is",
                 fix: "see mesh hosts")
         }
-        guard HostRestoration(in: paths.replacedFile, paths) == nil else {
-            throw RunnerFailure(HostRestoration.refusal.what, fix: HostRestoration.refusal.fix)
-        }
         self.init(.domain, issuer.host, issuer.names, paths, log)
     }
 

@@ -10,7 +10,7 @@ import Workloads
 extension Runner {
     /// Has the placers decide, and the supervisor follow, until nothing more is to be done now.
     func settle() {
-        if let replacement = placing?.replacement { standDown(for: replacement) }
+        reviewDismissal(isUrgent: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
         // An order that can't be followed comes again and again.
         for _ in 0..<4 {
@@ -20,7 +20,7 @@ extension Runner {
                 noteBegin(process)
                 confirmBegin(process, at: now)
             }
-            keepGateway(at: now)
+            if dismissal.current == nil { keepGateway(at: now) }
             tendLeases(at: now)
             var hasActed = place(own, at: now)
             if let placing {

@@ -29,12 +29,6 @@ package struct HostRestoration: Hashable, Sendable {
 
     /// The key in the domain's store.
     package static func key(of host: String) -> String { "restored:\(host)" }
-
-    /// The message for the user of the original host.
-    package static let refusal = (
-        what: "this host was restored from its backup on another machine, which has taken its place",
-        fix: "switch this one off, or add it as a further host: mesh invite there, and mesh join --leave here"
-    )
 }
 
 extension MeshPaths {

@@ -86,7 +86,8 @@ extension PolicyExchange {
     ) -> [Event] {
         switch message {
         case .head(let head): heard(head, from: peer, at: now.monotonic)
-        case .request(let head, let offset): answer(head, from: Int(offset), to: peer, partBytes)
+        case .request(let head, let offset):
+            answer(head, from: Int(offset), partBytes: partBytes).map { .send(peer, $0) }
         case .part(let part): take(part, from: peer, bundle: bundle, at: now)
         case .beacon(let bytes): take(beacon: bytes, from: peer, at: now)
         case .unknown: []
@@ -279,26 +280,25 @@ extension PolicyExchange {
 
     // MARK: Answering
 
-    private func answer(_ head: PolicyHead, from offset: Int, to peer: Peer, _ partBytes: Int) -> [Event] {
+    /// The messages that answer a request for a policy.
+    package func answer(_ head: PolicyHead, from offset: Int, partBytes: Int) -> [PolicyMessage] {
         guard let policy = store.policy(of: head) else {
             // Replaced meanwhile: the newer head says so.
-            return store.heads.map { .send(peer, .head($0)) }
+            return store.heads.map { .head($0) }
         }
         let bytes = policy.encoded
-        var events: [Event] = []
+        var parts: [PolicyMessage] = []
         var start = offset
-        while start < bytes.count, events.count < Limits.policyPartsOfRequest {
+        while start < bytes.count, parts.count < Limits.policyPartsOfRequest {
             let end = min(start + partBytes, bytes.count)
-            events.append(
-                .send(
-                    peer,
-                    .part(
-                        PolicyPart(
-                            head: head, offset: UInt32(start), total: UInt32(bytes.count),
-                            bytes: Array(bytes[start..<end])))))
+            parts.append(
+                .part(
+                    PolicyPart(
+                        head: head, offset: UInt32(start), total: UInt32(bytes.count),
+                        bytes: Array(bytes[start..<end]))))
             start = end
         }
         // A peer that has the whole policy can verify the beacon.
-        return start < bytes.count ? events : events + beacons.map { .send(peer, $0) }
+        return start < bytes.count ? parts : parts + beacons
     }
 }

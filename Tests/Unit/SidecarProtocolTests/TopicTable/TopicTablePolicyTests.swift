@@ -57,6 +57,28 @@ import Testing
         return effects
     }
 
+    @Test("a removed host may fetch the policy, and nothing else")
+    mutating func removedHost() throws {
+        let policy = try policies.large(rules: 600)
+        let client = here.connect(1)
+        here.send(.register(try here.registration()), from: client)
+        _ = Self.apply(policy, to: &here, from: client)
+        there.handle(.neighbourCame(neighbour))
+        var waiting = here.table.removalMessages(after: nil)
+        var effects: [TopicTable.Effect] = []
+        while !waiting.isEmpty {
+            let message = waiting.removeFirst()
+            guard case .policy = message else { throw CBORError.unexpected(field: "\(message)") }
+            let next = there.handle(.neighbourSaid(neighbour, message))
+            effects += next
+            for said in Self.told(next) { waiting += here.table.removalMessages(after: said) }
+        }
+        #expect(effects.contains(.persistPolicy(policy.encoded)))
+        for message in [NodeMessage.trust(sequence: 9), .renewal(request: [1]), .policy(.head(policy.head))] {
+            #expect(here.table.removalMessages(after: message).isEmpty)
+        }
+    }
+
     @Test("a policy that a client brings is kept, told to those who registered, and carried to other hosts")
     mutating func spreads() throws {
         let policy = try policies.large(rules: 600)

@@ -1,0 +1,50 @@
+// The reasons for which a machine is no longer its host. It then runs nothing and keeps its data, until it joins again.
+
+import Identity
+import Workloads
+
+package enum HostDismissal: Hashable, Sendable {
+    /// `mesh hosts remove` has ended its keys.
+    case removed
+    /// Its backup was restored on another machine.
+    case replaced
+
+    /// Nil while the domain trusts this host's issuer.
+    package init?(of issuer: Certificate, _ trust: OrderTrust) {
+        let key = issuer.signingKey.keyID
+        let roster = trust.bundle.roster
+        let isManager = roster.managers.contains { $0.hostKeyID == key }
+        // A stolen manager may have admitted a further root in the name of a host that stays.
+        let hasRoot = isManager || roster.standbys.contains { $0.hostKeyID == key }
+        let hasLostRoot = !hasRoot && roster.removals.contains { $0.hostKeyID == key }
+        // A manager's own root can certify it again.
+        let isCutOff = !isManager && trust.bundle.isCutOff(issuer)
+        guard trust.revoked.contains(key) || hasLostRoot || isCutOff else { return nil }
+        self = .removed
+    }
+
+    package var what: String {
+        switch self {
+        case .removed: "this host was removed from its domain, so it runs nothing and keeps its data"
+        case .replaced: "this host was restored from its backup on another machine, which has taken its place"
+        }
+    }
+
+    package var fix: String {
+        switch self {
+        case .removed: "to add it again: mesh invite on a manager, and mesh join --leave TOKEN here"
+        case .replaced:
+            "switch this one off, or add it as a further host: mesh invite there, and mesh join --leave here"
+        }
+    }
+}
+
+extension ManagerRoster {
+    /// Whether a peer's statements remove a manager that is one here. That peer is then in the other one of two domains,
+    /// whose managers have removed each other.
+    package func isDisputed(by offered: [[UInt8]]) -> Bool {
+        offered.compactMap { try? ManagerStatement(canonical: $0) }.contains {
+            $0.kind == .removal && isActive($0.subject)
+        }
+    }
+}
