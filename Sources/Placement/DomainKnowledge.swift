@@ -18,6 +18,8 @@ struct DomainKnowledge: Sendable {
         var falseAlarmAt: MonotonicTime?
         /// Whether the host has restarted since its last heartbeat, so that its silence was no false alarm.
         var hasRestarted = false
+        /// The last heartbeat of a run whose status hasn't come. It counts once that status is here.
+        var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
     }
 
     private(set) var hosts: [String: KnownHost] = [:]
@@ -87,6 +89,9 @@ struct DomainKnowledge: Sendable {
             hosts[other.host]?.hasRestarted = true
         }
         index(known.hostStatus, other)
+        guard let early = known.earlyBeat, early.run == other.begun else { return }
+        hosts[other.host]?.earlyBeat = nil
+        _ = hear(other.host, beat: early.beat, of: early.run, [:], at: max(early.at, known.heardAt))
     }
 
     mutating func forget(_ host: String, before time: UInt64) {
@@ -124,9 +129,15 @@ struct DomainKnowledge: Sendable {
     }
 
     mutating func hear(
-        _ host: String, beat: UInt64, _ usages: [Slot: InstanceScaler.Usage], at now: MonotonicTime
+        _ host: String, beat: UInt64, of run: UInt64?, _ usages: [Slot: InstanceScaler.Usage],
+        at now: MonotonicTime
     ) -> Bool {
         guard let known = hosts[host], known.beat != beat else { return false }
+        // Heartbeats and statuses travel apart. The assignments of a former run mustn't live on by the heartbeats of the next.
+        if let run, run != known.hostStatus.begun {
+            hosts[host]?.earlyBeat = (run, beat, now)
+            return false
+        }
         hosts[host]?.usages = usages
         hosts[host]?.beat = beat
         hosts[host]?.heardAt = now

@@ -162,13 +162,16 @@ package struct HostPlacer: Sendable {
 
     /// A host's heartbeat: any other number than before.
     ///
-    /// - Parameter usages: of its instances that are autoscaled.
+    /// - Parameters:
+    ///   - run: `begun` of the sender's status, for which alone the heartbeat vouches; nil from earlier releases.
+    ///   - usages: of its instances that are autoscaled.
     /// - Returns: whether it was taken for dead until now, or hadn't been heard yet.
     @discardableResult
     package mutating func hear(
-        _ host: String, beat: UInt64, _ usages: [Slot: InstanceScaler.Usage] = [:], at now: MonotonicTime
+        _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: InstanceScaler.Usage] = [:],
+        at now: MonotonicTime
     ) -> Bool {
-        knowledge.hear(host, beat: beat, usages, at: now)
+        knowledge.hear(host, beat: beat, of: run, usages, at: now)
     }
 
     /// The interval between two of this host's heartbeats.

@@ -3,14 +3,16 @@
 import HostSupport
 import Identity
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 package enum HostMembership {
     package static func dismissal(_ paths: MeshPaths) -> HostDismissal? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
         if OriginalHost.restoration(in: paths.replacedFile, of: issuer.signingKey) != nil { return .replaced }
-        return HostDismissal(
-            of: issuer, OrderTrust(bundle: files.bundle, revoked: HeldPolicy.revokedKeyIDs(paths)))
+        let trust = OrderTrust(bundle: files.bundle, revoked: HeldPolicy.revokedKeyIDs(paths))
+        let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
+        return HostDismissal(of: issuer, trust, cloned: cloned, paths)
     }
 
     /// The reason for which this host runs nothing, and its remedy; nil where there is none.

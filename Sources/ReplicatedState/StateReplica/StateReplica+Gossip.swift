@@ -93,8 +93,10 @@ extension StateReplica {
             case .refused(let peer, let refusal): noteRefusal(refusal, of: peer, at: now)
             case .refusedBy(let peer, let isPermanent):
                 noteRefusal(isPermanent: isPermanent, by: peer, at: now)
+                if !isPermanent { doubtEpoch(at: now) }
             }
         }
+        if let used = gossip.usedEpoch { giveUpEpoch(for: used) }
         // Update the connected replicas at once, since CRDT.FORGET checks them.
         if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { noteReplicas() }
     }

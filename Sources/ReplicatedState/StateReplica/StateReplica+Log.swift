@@ -18,6 +18,7 @@ extension StateReplica {
             case .durable(let record):
                 durable = record
                 if case .beginning(let awaited) = phase, record >= awaited { serve(at: now) }
+                restartIfDue()
             case .snapshotWanted: isSnapshotWanted = true
             case .snapshotRoom: writeSnapshot()
             case .snapshotDone(let record):
@@ -103,20 +104,25 @@ extension StateReplica {
         }
         restore(at: now)
         store.restored()
-        let epoch = max(lastEpoch, store.highestEpoch(of: store.replica)) &+ 1
+        var epoch = max(lastEpoch, store.highestEpoch(of: store.replica)) &+ 1
+        if settings.takesEpochsFromClock {
+            epoch = max(epoch, StateReplica.leastEpoch(at: now.wall, seed: settings.seed))
+        }
+        epochBegin = now
         store.begin(ReplicaID(hash: store.replica.hash, epoch: epoch))
         _ = server.takeMutations()
         keptDepartures = store.removed
-        guard keepEpoch() else { return }
+        guard keepEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
         // `endTurn` flushes: jobs that were given before this one are still to be passed on.
         log.sync()
     }
 
     /// - Returns: false where the log refuses it, which ends the replica.
-    private mutating func keepEpoch() -> Bool {
+    mutating func keepEpoch(_ epoch: UInt32) -> Bool {
+        lastEpoch = max(lastEpoch, epoch)
         var record: [UInt8] = []
-        record.appendBigEndian(store.replica.epoch)
+        record.appendBigEndian(lastEpoch)
         do {
             lastRecord = try log.append(record, type: RecordType.epoch, isReserved: true)
             return true
@@ -163,7 +169,7 @@ extension StateReplica {
         }
         isSnapshotWanted = false
         // The records before go, and with them the one that says which epoch this is.
-        guard keepEpoch() else { return }
+        guard keepEpoch(store.replica.epoch) else { return }
         if mergeKeeping == .wanted { mergeKeeping = .inSnapshot }
         export = SnapshotJob(store)
         server.keyspace.large.isSnapshotRunning =

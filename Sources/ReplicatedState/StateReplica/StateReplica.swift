@@ -54,6 +54,8 @@ package struct StateReplica {
         package var segmentBytes: Int
         /// The group in the file headers of the workload's other kind of state.
         package var otherFiles: StateGroup?
+        /// Whether a start takes its epoch from the clock (StateReplica+Epochs.swift), or counts on from the last one.
+        package var takesEpochsFromClock = false
 
         package init(
             name: [UInt8], group: StateGroup, fsync: StateLogConfiguration.FsyncPolicy,
@@ -89,6 +91,9 @@ package struct StateReplica {
     let settings: Settings
     /// The highest epoch of the own name that the log knows.
     var lastEpoch: UInt32 = 0
+    var epochBegin: Now?
+    /// The process ends when this record is on the disk, since the others have passed its epoch.
+    var restartRecord: UInt64?
     /// Replicas that won't come back, as the log knows it.
     var keptDepartures: Set<UInt64> = []
     /// Replicas whose changes wait for the clocks.

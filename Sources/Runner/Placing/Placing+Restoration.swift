@@ -1,6 +1,7 @@
 // Two machines must not be one host. The one that was restored last stays, and the other ends all that it runs.
 
 import Identity
+import Placement
 import Primitives
 import SidecarProtocol
 import SystemIO
@@ -18,6 +19,18 @@ extension HostRestoration {
     fileprivate init?(_ bytes: [UInt8], _ paths: MeshPaths) {
         guard let issuer = Placing.issuerCertificate(paths) else { return nil }
         self.init(canonical: bytes, of: issuer.signingKey)
+    }
+}
+
+extension CloneWatch {
+    init?(_ paths: MeshPaths, start: UInt64) {
+        guard let secret = FileBytes.read(paths.withDomain.issuerKeyFile, limit: 32, followsLink: false),
+            secret.count == 32
+        else { return nil }
+        let restoration = HostRestoration(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
+        self.init(
+            RunMark(number: .random(in: 0 ... .max), start: start, restoration: UInt64(clamping: restoration)),
+            secret: secret)
     }
 }
 

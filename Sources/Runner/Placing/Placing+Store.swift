@@ -126,7 +126,11 @@ extension Placing {
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
             return leases.hear(fields)
         }
-        if placer.hear(host, beat: beat, Placing.usages(fields[2]), at: now) {
+        if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, clones?.hear(mark) == true {
+            store?.beatsAt = now
+        }
+        if clones?.isClone == true { isOutdated = true }
+        if placer.hear(host, beat: beat, of: fields[4]?.asUnsigned, Placing.usages(fields[2]), at: now) {
             isOutdated = true
             seals.nextCheckAt = now
         }
@@ -151,7 +155,10 @@ extension Placing {
             store.nextCheckAt = now
             isOutdated = true
         }
-        let extras = [Placing.item(placer.usages), reports.own?.item ?? .null]
+        let extras: [CBOR] = [
+            Placing.item(placer.usages), reports.own?.item ?? .null, .unsigned(placer.hostStatus.begun),
+            clones?.own.item ?? .null,
+        ]
         store.write(SharedStore.beatKey, CBOR.array([.text(host), .unsigned(store.beat)] + extras).encoded())
     }
 

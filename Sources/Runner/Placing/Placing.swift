@@ -44,6 +44,8 @@ final class Placing {
     var reviewsAt = MonotonicTime(nanoseconds: 0)
     /// The record of a copy of this host that was restored from its backup, and has taken its place.
     var replacement: HostRestoration?
+    /// Nil for a host's own orders, and where this user can't read the host's key.
+    var clones: CloneWatch?
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.
@@ -93,6 +95,7 @@ final class Placing {
         trust = TrustOnDisk(paths)
         if scope == .domain {
             store = SharedStore(beat: begun)
+            clones = CloneWatch(paths, start: begun)
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {

@@ -26,7 +26,8 @@ struct DismissalWatch {
         guard access(paths.withDomain.knownHostsFile, F_OK) == 0, let issuer = Placing.issuerCertificate(paths),
             let trust = try? trust.current()
         else { return nil }
-        return HostDismissal(of: issuer, trust)
+        let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
+        return HostDismissal(of: issuer, trust, cloned: cloned, paths)
     }
 }
 
@@ -49,9 +50,14 @@ extension Runner {
 
     /// The node saves a removal, and the runner the reasons that come through the domain's store.
     private func saveHeardDismissal() -> HostDismissal? {
-        guard let replacement = placing?.replacement else { return nil }
-        save(replacement.encoded, to: files.paths.replacedFile)
-        return .replaced
+        let paths = files.paths
+        if let replacement = placing?.replacement {
+            save(replacement.encoded, to: paths.replacedFile)
+            return .replaced
+        }
+        guard placing?.clones?.isClone == true else { return nil }
+        save(Placing.issuerCertificate(paths)?.signingKey.keyID ?? [], to: paths.cloneFile)
+        return .clone(file: paths.cloneFile)
     }
 
     private func save(_ bytes: [UInt8], to file: String) {

@@ -225,7 +225,7 @@ extension StateSettings {
         var random = SystemRandomNumberGenerator()
         let now = Now.current()
         if isStrong {
-            return ReplicaDriver(self, StrongReplica(strong(seed: random.next()), at: now), in: around)
+            return ReplicaDriver(self, StrongReplica(strong(seed: random.next(), at: now), at: now), in: around)
         }
         var replica = StateReplica(eventual(seed: random.next()), at: now)
         // This store's past changes may hold plain-text orders that are sealed by now, and a newcomer would be sent them.
@@ -233,7 +233,7 @@ extension StateSettings {
         return ReplicaDriver(self, replica, in: around)
     }
 
-    private func strong(seed: UInt64) -> StrongReplica.Settings {
+    private func strong(seed: UInt64, at now: Now) -> StrongReplica.Settings {
         var server = StateConfiguration()
         server.system = .machine
         server.memoryMaximum = Int(clamping: configuration.memory)
@@ -243,6 +243,7 @@ extension StateSettings {
             voters: Int(configuration.replicas), seed: seed)
         settings.isGuest = isGuest
         settings.core.isWitness = isWitness
+        settings.core.leastIncarnation = UInt64(clamping: now.wall.milliseconds)
         settings.otherFiles = otherGroup
         settings.workload = workload
         settings.directory = path
@@ -270,6 +271,7 @@ extension StateSettings {
         var settings = StateReplica.Settings(
             name: replica, group: group, fsync: fsync, server: server, seed: seed)
         settings.otherFiles = otherGroup
+        settings.takesEpochsFromClock = true
         return settings
     }
 }

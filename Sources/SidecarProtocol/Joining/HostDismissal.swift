@@ -8,6 +8,8 @@ package enum HostDismissal: Hashable, Sendable {
     case removed
     /// Its backup was restored on another machine.
     case replaced
+    /// It runs from a copy of the disk of a host that was running already. The file records that.
+    case clone(file: String)
 
     /// Nil while the domain trusts this host's issuer.
     package init?(of issuer: Certificate, _ trust: OrderTrust) {
@@ -23,10 +25,18 @@ package enum HostDismissal: Hashable, Sendable {
         self = .removed
     }
 
+    /// - Parameter cloned: the content of `MeshPaths.cloneFile`, which counts until the machine has another key.
+    package init?(of issuer: Certificate, _ trust: OrderTrust, cloned: [UInt8]?, _ paths: MeshPaths) {
+        let clone: HostDismissal? = cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil
+        guard let reason = HostDismissal(of: issuer, trust) ?? clone else { return nil }
+        self = reason
+    }
+
     package var what: String {
         switch self {
         case .removed: "this host was removed from its domain, so it runs nothing and keeps its data"
         case .replaced: "this host was restored from its backup on another machine, which has taken its place"
+        case .clone: "this machine has a copy of the disk of a host that runs, so it runs nothing and keeps its data"
         }
     }
 
@@ -35,6 +45,9 @@ package enum HostDismissal: Hashable, Sendable {
         case .removed: "to add it again: mesh invite on a manager, and mesh join --leave TOKEN here"
         case .replaced:
             "switch this one off, or add it as a further host: mesh invite there, and mesh join --leave here"
+        case .clone(let file):
+            "\(HostDismissal.replaced.fix); if the other one is permanently lost, delete \(file), and run mesh hosts"
+                + " uncordon with this host's name"
         }
     }
 }
@@ -47,4 +60,9 @@ extension ManagerRoster {
             $0.kind == .removal && isActive($0.subject)
         }
     }
+}
+
+extension MeshPaths {
+    /// Holds the key id of the host of which this machine was found to be a clone.
+    package var cloneFile: String { state + "/clone" }
 }

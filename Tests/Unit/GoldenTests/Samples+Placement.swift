@@ -130,6 +130,8 @@ extension Samples {
             kind: .init(rawValue: 1)!, sender: "c", origin: origin, term: term, voters: voters, run: 4,
             time: given.now.monotonic)
         try add("lease-message", [message], item: \.item, read: LeaseMessage.init)
+        let marks = bareAndFull(RunMark(number: 1, start: 2, restoration: 3)) { $0.code = filled(4) }
+        try add("run-mark", marks, item: \.item, read: RunMark.init)
         let claims = bareAndFull(HostStatus.Assignment(epoch: 5, version: 6, standing: .starting)) {
             $0.isOnTrial = true
             $0.statedSigns = InstanceFlags(rawValue: 3)

@@ -7,6 +7,8 @@ extension StateGossip {
         let id: InstanceID
         /// The peer's replica, from its first digest.
         var replica: ReplicaID?
+        /// When the peer's last message came.
+        var heardAt = MonotonicTime(nanoseconds: 0)
         /// The number of the peer's last digest.
         var digestNumber: UInt64 = 0
         /// The changes that the peer has reported having, or has sent itself.

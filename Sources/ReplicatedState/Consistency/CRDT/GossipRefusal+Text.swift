@@ -32,7 +32,7 @@ extension JoinError: CustomStringConvertible {
         case .impostor(let replica):
             "it has the name of this replica, \(replica), or changes of it that are unknown here: where there is a copy "
                 + "of this directory, remove the file `replica` from one of the two, which then gets a name of its own; "
-                + "else start this workload again, which begins a new epoch"
+                + "a replica whose disk was set back begins a new epoch by itself"
         case .sealed(let replica):
             "replica \(replica) was given up, and what comes now isn't what the others agreed on: start it again, "
                 + "which begins a new epoch"

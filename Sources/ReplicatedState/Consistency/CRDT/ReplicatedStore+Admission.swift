@@ -29,6 +29,14 @@ extension ReplicatedStore {
         try adopt(digest)
     }
 
+    /// The highest epoch of this replica, from the present one on, of which another replica has changes that are unknown here.
+    func usedEpoch(in digest: GossipMessage.Digest) -> UInt32? {
+        guard digest.replica.hash != replica.hash else { return nil }
+        return digest.version.entries.filter {
+            replica.isSucceeded(by: $0.replica) || $0.replica == replica && $0.counter > counter(of: replica)
+        }.map(\.replica.epoch).max()
+    }
+
     /// Whether no epoch of the replica is known.
     private func isUnknown(_ replica: ReplicaID) -> Bool {
         !replicas.names.contains { $0.hash == replica.hash }

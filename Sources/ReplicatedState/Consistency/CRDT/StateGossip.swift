@@ -64,6 +64,8 @@ package struct StateGossip: Sendable {
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
     /// See `LargeWork.isSnapshotRunning`.
     var isSnapshotRunning = false
+    /// The highest epoch of this replica of which a peer has changes that this run didn't make, if it isn't an earlier one.
+    private(set) var usedEpoch: UInt32?
 
     package init(group: StateGroup? = nil) { self.group = group }
 }
@@ -167,6 +169,7 @@ extension StateGossip {
             return
         }
         statistics.messagesReceived += 1
+        peers[index].heardAt = now.monotonic
         let message: GossipMessage
         do { message = try GossipMessage(encoded: bytes) } catch {
             effects.append(.refused(id, .malformed(error)))
@@ -174,7 +177,7 @@ extension StateGossip {
         }
         if case .digest(let digest) = message {
             if digest.wantsAnswer { send(self.digest(store, wantsAnswer: false), index, &effects) }
-            return receiveDigest(digest, index, &store, &effects)
+            return receiveDigest(digest, index, &store, now, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
             // Ignore a late refusal of an earlier name.
@@ -202,7 +205,7 @@ extension StateGossip {
     }
 
     private mutating func receiveDigest(
-        _ digest: GossipMessage.Digest, _ index: Int, _ store: inout ReplicatedStore,
+        _ digest: GossipMessage.Digest, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
         // An older digest that arrives late may name replicas that have been forgotten since.
@@ -215,6 +218,12 @@ extension StateGossip {
             effects.append(.refused(peers[index].id, .otherGroup(digest.group, own: group)))
             return
         }
+        if let epoch = store.usedEpoch(in: digest) {
+            // The disk has forgotten changes of its own: their numbers must not be used again.
+            usedEpoch = max(usedEpoch ?? 0, epoch)
+            return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
+        }
+        guard !hasRunningNamesake(replica, at: now.monotonic) else { return }
         do throws(JoinError) { try store.admit(digest) } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             var isPermanent = false
@@ -222,11 +231,6 @@ extension StateGossip {
             return send(.refused(replica, isPermanent: isPermanent), index, &effects)
         }
         peers[index].replica = replica
-        if version[store.replica] > store.counter(of: store.replica) {
-            // We have forgotten changes of our own: their numbers must not be used again.
-            effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
-            return
-        }
         peers[index].isToldTruncated = false
         store.observe(closed: digest.closed, version: version, of: replica)
         store.observe(version, of: replica)
@@ -246,6 +250,15 @@ extension StateGossip {
         peers[index].lastDigest = version
         effects.append(.acknowledged)
         pump(index, store, &effects)
+    }
+
+    /// Whether another epoch of the replica still speaks here. A copy of its disk then runs beside it, and admitting that one
+    /// would end the original. A replica that has only restarted is admitted by one of its next digests.
+    private func hasRunningNamesake(_ replica: ReplicaID, at now: MonotonicTime) -> Bool {
+        peers.contains { peer in
+            guard let other = peer.replica, other.hash == replica.hash, other != replica else { return false }
+            return now - peer.heardAt < Limits.gossipInterval * 3
+        }
     }
 
     private mutating func receiveAcknowledgement(

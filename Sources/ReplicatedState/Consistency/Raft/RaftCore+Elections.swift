@@ -65,6 +65,7 @@ extension RaftCore {
         if leader == id { retry(at: now) }
         if let peerIndex = leaderState?.peerIndex(of: id) {
             leaderState?.peers[peerIndex].isAwaitingReply = false
+            leaderState?.peers[peerIndex].isMatchInDoubt = true
             if let match = leaderState?.peers[peerIndex].matchIndex,
                 case .streaming = leaderState?.peers[peerIndex].mode
             {

@@ -112,6 +112,7 @@ extension RaftCore {
         case .matches(let index):
             guard index <= log.last.index else { return emit(.fault("\(from) has entries of the future")) }
             let isMet = index + 1 >= peer.nextIndex
+            if index >= peer.matchIndex { peer.isMatchInDoubt = false }
             peer.reached(index)
             switch peer.mode {
             case .streaming: break
@@ -121,6 +122,11 @@ extension RaftCore {
                     peer.probe(from: peer.matchIndex + 1)
                 }
             }
+        case .differs(let previous, let matchHint) where previous <= peer.matchIndex && peer.isMatchInDoubt:
+            peer.isMatchInDoubt = false
+            peer.matchIndex = 0
+            peer.sentCommitIndex = 0
+            peer.probe(from: min(previous, log.matchHint(matchHint).index + 1))
         case .differs(let previous, let matchHint):
             guard previous > peer.matchIndex else { break }
             if case .sendingSnapshot = peer.mode { break }

@@ -110,7 +110,7 @@ package struct RaftCore: Sendable {
             hardState.group = group
             persist(.begin(RaftPosition(), members))
         }
-        hardState.incarnation += 1
+        hardState.incarnation = max(hardState.incarnation + 1, configuration.leastIncarnation)
         persistHardState()
         resetElectionTimer(at: now)
         // A sole voter needn't wait for anybody.

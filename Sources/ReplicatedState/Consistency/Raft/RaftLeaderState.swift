@@ -14,6 +14,8 @@ struct RaftPeer: Sendable {
     var mode = Mode.probing
     /// The highest entry that is known to be on the follower's disk.
     var matchIndex: UInt64 = 0
+    /// The follower has connected again, and has yet to confirm `matchIndex`. Its disk may have been set back.
+    var isMatchInDoubt = false
     /// The next entry to send.
     var nextIndex: UInt64
     var inFlight: [(last: UInt64, bytes: Int)] = []

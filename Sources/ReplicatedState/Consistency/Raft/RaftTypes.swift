@@ -98,6 +98,9 @@ package struct RaftConfiguration: Hashable, Sendable {
     package var entriesKept: UInt64
     /// The limit of those entries' bytes.
     package var bytesKept = Limits.raftBytesKept
+    /// The lowest incarnation that this start may take. The owner derives it from the clock: a disk that was set back would
+    /// repeat an incarnation, whose requests the group takes for ones that it has answered.
+    package var leastIncarnation: UInt64 = 0
     /// The size of a snapshot's chunk, and of one message's entries unless a single entry is larger.
     package var batchBytes: Int
     /// The delay of entries to followers that the quorum doesn't need; nil: no delay.

@@ -25,15 +25,15 @@ final class ReplicaShell {
         try self.init { try mesh.start(clock?.behind(words) ?? words, as: "app", input: $0) }
     }
 
-    convenience init(_ host: Host, isStrong: Bool = false) throws {
+    convenience init(_ host: Host, isStrong: Bool = false, name: String = "app") throws {
         let words =
-            host.entry + ["mesh-launch"] + ReplicaShell.options(isStrong)
+            host.entry + ["mesh-launch"] + ReplicaShell.options(isStrong, name: name)
             + ["--", "sh"]
         try self.init { try host.mesh.start(words, as: "app", input: $0) }
     }
 
-    private static func options(_ isStrong: Bool) -> [String] {
-        ["--name", "app", "--consistency", isStrong ? "strong" : "eventual", "--join"]
+    private static func options(_ isStrong: Bool, name: String = "app") -> [String] {
+        ["--name", name, "--consistency", isStrong ? "strong" : "eventual", "--join"]
     }
 
     /// The output of redis-cli for a command.

@@ -4,7 +4,7 @@ import ReplicatedState
 /// A replica of a strong state on a simulated disk, with clients that speak RESP.
 final class SimulatedStrong {
     let index: Int
-    let settings: StrongReplica.Settings
+    var settings: StrongReplica.Settings
     var clock: SimulatedClock
     var disk = SimulatedDisk()
     private(set) var queue = SimulatedDiskQueue()
