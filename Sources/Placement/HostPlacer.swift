@@ -182,6 +182,9 @@ package struct HostPlacer: Sendable {
         knowledge.forget(host, before: time)
     }
 
+    /// The others forget all runs of this host's name up to `time`, so this one says that it is later, whatever its clock shows.
+    package mutating func begin(after time: UInt64) { hostStatus.begun = max(hostStatus.begun, time + 1) }
+
     /// Has other hosts take its status once more, though it says the same.
     package mutating func repeatStatus() { hostStatus.number += 1 }
 

@@ -2,6 +2,7 @@
 
 import HostSupport
 import Identity
+import Primitives
 import SidecarProtocol
 import SystemIO
 import Workloads
@@ -17,7 +18,29 @@ package enum HostMembership {
 
     /// The reason for which this host runs nothing, and its remedy; nil where there is none.
     package static func problem(_ paths: MeshPaths) -> Finding? {
-        dismissal(paths).map { .bad("host", $0.what, fix: $0.fix) }
+        if let dismissal = dismissal(paths) { return .bad("host", dismissal.what, fix: dismissal.fix) }
+        guard let files = try? TrustFiles(paths), let issuer = expiredIssuer(files) else { return nil }
+        return .bad(
+            "host", "this host's certificate expired at \(issuer.notAfter.rfc3339), so nothing starts here",
+            fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
+    }
+
+    /// This host's certificate, if it has expired and a join token renews it. A manager renews its own, and a root that is kept
+    /// offline does it by `mesh trust sign`.
+    package static func expiredIssuer(_ files: TrustFiles) -> Certificate? {
+        guard let issuer = files.issuer, issuer.notAfter <= KeyFiles.now(), files.bundle.isLocal,
+            !files.hasRootKey, !files.bundle.roster.managers.contains(where: { $0.hostKeyID == issuer.signingKey.keyID })
+        else { return nil }
+        return issuer
+    }
+
+    /// Lines about hosts that have been away for so long that their certificates may have expired. Pure.
+    package static func absences(_ hosts: [KnownHost], at now: WallTime) -> [String] {
+        // A host that is connected is renewed at half of its certificate's life.
+        hosts.filter { !$0.isHere && $0.lastSeen + Limits.issuerLifetime / 2 <= now }.map {
+            "the certificate of \($0.name) may have expired while it was away; if it runs and doesn't answer:"
+                + " mesh invite on a manager, and mesh join TOKEN on \($0.name)"
+        }
     }
 }
 

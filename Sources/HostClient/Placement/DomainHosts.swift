@@ -93,11 +93,14 @@ package struct DomainHosts {
                 \.workload))
     }
 
-    /// - Parameter fallback: holds in its place should its version fail before it has proved itself.
-    package func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil)
-        throws(CommandError)
-    {
+    /// - Parameters:
+    ///   - fallback: holds in its place should its version fail before it has proved itself.
+    ///   - hostKeyID: see `PlacementOrder.hostKeyID`.
+    package func send(
+        _ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil, hostKeyID: [UInt8]? = nil
+    ) throws(CommandError) {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
+        order.hostKeyID = hostKeyID
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
         order.subject = subject.continuingLease(of: last?.spec)
         // The order must be later than the last order and its fallback, whatever the hosts' clocks say.

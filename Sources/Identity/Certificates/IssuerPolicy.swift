@@ -108,7 +108,7 @@ package struct IssuerPolicy: Sendable {
         let issuer = domain.issuerCertificate
         guard now < issuer.notAfter, now >= issuer.notBefore else {
             return "the issuer's certificate isn't valid at this time (\(now.seconds) s since 1970):"
-                + " check the clock, or renew it with `mesh trust request` and `mesh trust sign`"
+                + " check the clock, or renew it as `mesh check` says"
         }
         switch request.subject {
         case .host(let host):

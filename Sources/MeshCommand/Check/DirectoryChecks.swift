@@ -128,7 +128,7 @@ enum DirectoryChecks {
             guard let end = ends.min(), end > now else {
                 return .bad(
                     "trust", "a root or the issuer of \(domain) has ended",
-                    fix: "see mesh trust show, and have a new one signed")
+                    fix: HostMembership.problem(paths)?.fix ?? "see mesh trust show, and have a new one signed")
             }
             if let issuer = files.issuer {
                 let life = CertificateLifetime(of: issuer)

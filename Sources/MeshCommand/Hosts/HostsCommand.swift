@@ -55,8 +55,9 @@ struct HostsList: Command {
                 text: clocks.isEmpty
                     ? "no host is known yet, this one included: another joins by mesh invite\n" : clocks)
         }
+        let absences = HostMembership.absences(hosts, at: KeyFiles.now()).map { $0 + "\n" }.joined()
         return CommandOutput(
-            text: report.table + clocks + internet
+            text: report.table + clocks + internet + absences
                 + (report.managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
     }
 }
@@ -104,7 +105,7 @@ struct HostsRemove: Command {
         let words =
             ending.map { "issuer:\($0.hex)" } + ["--reason", reason.isEmpty ? "host \(host.name)" : reason]
         if let domain = DomainHosts.running(paths), domain.key != nil {
-            try domain.send(.host(host.name, duty: PlacementOrder.removedDuty, labels: [:]))
+            try domain.send(.host(host.name, duty: PlacementOrder.removedDuty, labels: [:]), hostKeyID: host.issuerKeyID)
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
         let notes = (try removal.endRoots(revoking: ending) + removal.takeoverNotes).map {

@@ -18,6 +18,8 @@ struct Join: Command {
             names; stop other workloads yourself. Their configs, names and data at state.mesh move \
             into the new trust domain. A local domain that was here is moved aside.
 
+            A host whose certificate has expired is renewed instead. It keeps its name, its data and its workloads.
+
             Exit codes: 0 joined; 1 failed, and nothing has changed here, or joined and not connected yet.
             """)
 
@@ -48,6 +50,9 @@ struct Join: Command {
     func answer() throws -> CommandOutput {
         let code = try JoinTokenInput.read(words)
         let current = try TrustFiles(options.directories.paths)
+        if !leave, let current, let former = HostMembership.expiredIssuer(current) {
+            return try renew(former, of: current.bundle, by: code)
+        }
         // mesh's own workloads for this domain end with it, and begin again in the next.
         if leave || !code.isOfSameDomain(current) { try DomainPart.leave(options.directories) }
         var work = try JoiningWork(options.directories)
@@ -73,19 +78,7 @@ struct Join: Command {
         let key = SigningKeyPair(seed: secret)
         let request = TrustRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key)
-        guard case .admitted(let grant, let inviter, let isInvited) = call.answer else {
-            if case .refused(let reason) = call.answer { throw CommandError(refusal: reason) }
-            throw CommandError("the inviting host doesn't answer", fix: "try again")
-        }
-        guard code.names(grant.bundle) else {
-            throw CommandError(
-                "the host at \(call.address) hands out another trust domain than the token names",
-                fix: "don't trust it; make a new join token on the host that you mean")
-        }
-        if let objection = grant.objection(to: key.publicKey, at: KeyFiles.now()) {
-            throw CommandError(
-                "what \(inviter) has signed can't be used: \(objection)", fix: "make a new join token")
-        }
+        let (grant, inviter, isInvited) = try call.admission(by: code, of: key.publicKey)
 
         try work.stop()
         var kept = StateMigration(paths)
@@ -109,6 +102,42 @@ struct Join: Command {
             former: current?.bundle,
             aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates,
             manages: manages, unit: NodeUnit(paths))
+        return options.json ? outcome.json : outcome.text
+    }
+
+    /// The host keeps its key, and so all that the domain knows of it.
+    private func renew(_ former: Certificate, of bundle: TrustBundle, by code: JoinToken) throws -> CommandOutput {
+        let paths = options.directories.paths
+        let name = former.hostName ?? ""
+        guard host == nil || host == name else {
+            throw CommandError(
+                "this host is \(name) in \(bundle.trustDomain), and is renewed under that name",
+                fix: "leave --host away, or join as a new host: mesh join --leave")
+        }
+        let listening = try ListeningPort(paths, desired: port)
+        let secret = try KeyFiles.key(paths.issuerKeyFile)
+        let key = SigningKeyPair(seed: secret)
+        let request = TrustRequest(host: name, issuerKey: key.publicKey)
+        let call = try JoinCall(code, request, signedBy: key, former: former)
+        let (grant, inviter, _) = try call.admission(by: code, of: key.publicKey)
+        // An inviter of 0.2.0 takes the request for that of a new host.
+        guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
+            throw CommandError(
+                "\(inviter) hasn't renewed \(name) of \(bundle.trustDomain); nothing has changed here",
+                fix: "upgrade mesh there and make a new token, or join as a new host: mesh join --leave")
+        }
+        try DomainChange.write(grant, secret, paths)
+        try listening.write(seeds: [call.address.description])
+        DomainChange.endNode(paths)
+        let node = try RunningNode(options.directories.value)
+        let isLinked = try node.isLinked(within: 10)
+        let isReachable = isLinked ? try node.isReachable(within: 4) : nil
+        try DomainPart.resume(options.directories)
+        let outcome = JoinReport(
+            grant: grant, inviter: inviter, address: call.address, port: listening.port, former: nil,
+            aside: nil, states: StateMigration(paths), isLinked: isLinked, isReachable: isReachable,
+            operates: isLinked && grant.issuer.names.contains(.everything) && Join.hasKeys(paths, within: 4),
+            manages: false, unit: NodeUnit(paths), isRenewal: true)
         return options.json ? outcome.json : outcome.text
     }
 
@@ -173,6 +202,7 @@ private struct JoinReport {
     let operates: Bool
     let manages: Bool
     let unit: NodeUnit
+    var isRenewal = false
 
     private var host: String {
         guard case .host(let name)? = grant.issuer.subject else { return "?" }
@@ -184,6 +214,7 @@ private struct JoinReport {
     var text: CommandOutput {
         let domain = grant.bundle.trustDomain
         var lines = ["this host is \(host) in \(domain), with \(inviter)"]
+        if isRenewal { lines.append("its certificate is renewed, and it keeps its data and workloads") }
         lines.append(
             names.isEmpty
                 ? "it may run nothing: have the next token made with --may-run"
@@ -233,7 +264,7 @@ private struct JoinReport {
             "former_domain": former.map { .text($0.trustDomain) } ?? .null,
             "aside": aside.map { .text($0) } ?? .null, "connected": .bool(isLinked),
             "reachable": isReachable.map { .bool($0) } ?? .null, "operates": .bool(operates),
-            "manager": .bool(manages),
+            "manager": .bool(manages), "renewed": .bool(isRenewal),
         ])
         return CommandOutput(text: "\(facts)\n", exitCode: isLinked ? 0 : 1)
     }

@@ -49,7 +49,8 @@ struct JoinCall {
     let address: JoinToken.Address
     let answer: JoinAnswer
 
-    init(_ code: JoinToken, _ request: TrustRequest, signedBy key: SigningKeyPair) throws(CommandError) {
+    /// - Parameter former: the expired certificate of a host that asks to be renewed.
+    init(_ code: JoinToken, _ request: TrustRequest, signedBy key: SigningKeyPair, former: Certificate? = nil) throws(CommandError) {
         let attempts = code.addresses.flatMap { address in
             JoinCall.endpoints(of: address).map { Attempt(address, $0) }
         }
@@ -65,7 +66,7 @@ struct JoinCall {
             }
             Poll.wait(for: &polls, milliseconds: 100)
             for (attempt, found) in zip(waited, polls) where found.isReady {
-                if let answer = JoinCall.advance(attempt, code, request, key) {
+                if let answer = JoinCall.advance(attempt, code, request.signed(by: key), former) {
                     address = attempt.address
                     self.answer = answer
                     return
@@ -73,6 +74,26 @@ struct JoinCall {
             }
         }
         throw JoinCall.failure(attempts, code)
+    }
+
+    /// The answer, if it admits this key to the domain that the token names.
+    func admission(by code: JoinToken, of key: SigningPublicKey) throws(CommandError) -> (
+        grant: TrustGrant, inviter: String, manages: Bool
+    ) {
+        switch answer {
+        case .refused(let reason): throw CommandError(refusal: reason)
+        case .admitted(let grant, let inviter, let manages):
+            guard code.names(grant.bundle) else {
+                throw CommandError(
+                    "the host at \(address) hands out another trust domain than the token names",
+                    fix: "don't trust it; make a new join token on the host that you mean")
+            }
+            if let objection = grant.objection(to: key, at: KeyFiles.now()) {
+                throw CommandError(
+                    "what \(inviter) has signed can't be used: \(objection)", fix: "make a new join token")
+            }
+            return (grant, inviter, manages)
+        }
     }
 
     /// Nil, once, for a name that nobody knows.
@@ -86,7 +107,7 @@ struct JoinCall {
     }
 
     private static func advance(
-        _ attempt: Attempt, _ code: JoinToken, _ request: TrustRequest, _ key: SigningKeyPair
+        _ attempt: Attempt, _ code: JoinToken, _ request: [UInt8], _ former: Certificate?
     ) -> JoinAnswer? {
         do {
             if attempt.state == .connecting {
@@ -110,7 +131,7 @@ struct JoinCall {
             let wasEstablished = attempt.session?.isEstablished == true
             let messages = try attempt.session?.receive(piece) ?? []
             if attempt.session?.isEstablished == true, !wasEstablished {
-                let spec = JoinRequest(request: request.signed(by: key), time: WallTime.current())
+                let spec = JoinRequest(request: request, time: WallTime.current(), former: former?.encoded)
                 try attempt.session?.send(spec.encoded())
             }
             flush(attempt)

@@ -38,6 +38,16 @@ enum DomainPart {
         }
     }
 
+    /// After a renewal. Launches have failed for lack of a certificate, and would wait for up to a minute more.
+    static func resume(_ directories: DirectoryOptions) throws(CommandError) {
+        if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
+            for row in try runner.list() where row.state == .waiting && row.nextRun == nil && !row.lastEnd.isEmpty {
+                _ = try? runner.ask(.restart(row.slot))
+            }
+        }
+        takeAgain(directories)
+    }
+
     /// Where the host may run something of others. It joins without, too.
     static func takeAgain(_ directories: DirectoryOptions) {
         guard DomainHosts.couldTakePart(directories.paths),

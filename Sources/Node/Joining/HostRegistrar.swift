@@ -100,10 +100,17 @@ struct HostRegistrar {
             for host in register.hosts where revokes(host.key.keyID) { _ = register.remove(host.name) }
             let own = domain.issuerCertificate.hostName ?? ""
             let roster = domain.bundle.roster
+            let request = try TrustRequest(canonical: spec.request)
+            let key = request.issuerKey.keyID
+            let former = try spec.former.map {
+                try HostRegister.Host(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
+            }
+            let taken =
+                knownNames(domain) { $0 == key || revokes($0) }
+                + roster.managers.filter { $0.hostKeyID != key }.map(\.host)
             let host = try register.admit(
-                try TrustRequest(canonical: spec.request), by: proof, besides: own,
-                and: knownNames(domain, revokes) + roster.managers.map(\.host),
-                managers: roster.managers.map(\.hostKeyID), at: now)
+                request, by: proof, besides: own, and: taken, managers: roster.managers.map(\.hostKeyID),
+                renewing: former, at: now)
             let grant = TrustGrant(
                 bundle: register.bundle(of: proof) ?? domain.bundle, discoveryKey: domain.discoveryKey,
                 issuer: try signer.certificate(host))
@@ -130,12 +137,14 @@ struct HostRegistrar {
     }
 
     /// The names of all hosts that the node has seen, whichever manager let them in.
-    private func knownNames(_ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool) -> [String] {
+    ///
+    /// - Parameter isLeftOut: by the key id of a host's issuer.
+    private func knownNames(_ domain: IssuerDomain, besides isLeftOut: ([UInt8]) -> Bool) -> [String] {
         guard
             let bytes = try? FileBytes.readPrivate(paths.knownHostsFile, limit: Limits.hostsFileBytesMaximum),
             let known = try? KnownHosts(canonical: bytes), known.domain == domain.bundle.id
         else { return [] }
-        return known.hosts.values.filter { !revokes($0.issuerKeyID) }.map(\.name)
+        return known.hosts.values.filter { !isLeftOut($0.issuerKeyID) }.map(\.name)
     }
 
     // MARK: Other hosts' keys

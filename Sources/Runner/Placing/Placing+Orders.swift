@@ -218,6 +218,10 @@ extension Placing {
             fallbacks[name] = nil
             scheduleUpdates(of: name, by: nil)
             changed.insert(name)
+        case .host(host, _, _) where Placing.issuerCertificate(paths).map({ order.isAboutPredecessor(of: $0.signingKey.keyID) }) == true:
+            facts.duty = .open
+            facts.labels = [:]
+            placer.begin(after: UInt64(max(0, order.issuedAt.milliseconds)))
         case .host(let name, let duty, let labels) where name == host || scope == .host:
             facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
             facts.labels = labels

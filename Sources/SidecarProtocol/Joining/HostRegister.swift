@@ -81,10 +81,11 @@ package struct HostRegister: Sendable {
     ///   - own: the name of this host.
     ///   - others: the names of hosts that other managers have let in.
     ///   - managers: the key ids of the managers' issuers.
+    ///   - former: the host as its expired certificate has it. It keeps its name, and its rights unless the invitation names any.
     /// - Returns: what its issuer's certificate is to say.
     package mutating func admit(
         _ request: TrustRequest, by proof: [UInt8], besides own: String, and others: [String] = [],
-        managers: [[UInt8]] = [], at now: Now
+        managers: [[UInt8]] = [], renewing former: Host? = nil, at now: Now
     ) throws(JoinRefusal) -> Host {
         let hash = SHA256.hash(proof)
         guard let invitation = invitations[hash] else { throw .unknown }
@@ -97,18 +98,20 @@ package struct HostRegister: Sendable {
             throw .used(by: invitation.guests.map(\.name).joined(separator: ", "))
         }
         guard now.monotonic < invitation.until else { throw .late }
-        guard hosts.count < Limits.registeredHostsMaximum else { throw .tooManyHosts }
-        guard !hosts.contains(where: { $0.key == request.issuerKey }) else { throw .joined }
+        let rest = hosts.filter { $0.key != former?.key }
+        guard rest.count < Limits.registeredHostsMaximum else { throw .tooManyHosts }
+        guard !rest.contains(where: { $0.key == request.issuerKey }) else { throw .joined }
+        let name = HostRegister.freeName(former?.name ?? request.host, besides: rest.map(\.name) + others + [own])
+        if let former, name != former.name { throw .nameTaken(former.name) }
         var host = Host(
-            name: freeName(request.host, besides: others + [own]), key: request.issuerKey,
-            names: invitation.names,
-            joined: now.wall)
-        host.mayOperate = invitation.names.contains(.everything)
-        let coming = hosts.count { $0.mayManage && !managers.contains($0.key.keyID) }
+            name: name, key: request.issuerKey,
+            names: invitation.names.isEmpty ? former?.names ?? [] : invitation.names, joined: now.wall)
+        host.mayOperate = host.names.contains(.everything)
+        let coming = rest.count { $0.mayManage && !managers.contains($0.key.keyID) }
         host.mayManage =
             host.mayOperate && invitation.manages
             && max(managers.count, 1) + coming < Limits.managersByInvitation
-        hosts.append(host)
+        hosts = rest + [host]
         invitations[hash]?.guests.append(host)
         return host
     }
@@ -166,8 +169,8 @@ package struct HostRegister: Sendable {
     }
 
     /// `web`, `web-2`, …: fresh machines often have one name.
-    private func freeName(_ wanted: String, besides others: [String]) -> String {
-        let taken = Set(hosts.map(\.name) + others)
+    private static func freeName(_ wanted: String, besides others: [String]) -> String {
+        let taken = Set(others)
         if !taken.contains(wanted) { return wanted }
         var number = 2
         while true {
@@ -181,6 +184,17 @@ package struct HostRegister: Sendable {
 }
 
 extension HostRegister.Host {
+    /// The host that asks for a renewal. Its certificate has expired, and still proves which name and rights its key was given.
+    package init(renewing bytes: [UInt8], _ request: TrustRequest, _ bundle: TrustBundle, isRevoked: Bool)
+        throws(JoinRefusal)
+    {
+        guard !isRevoked else { throw .removed }
+        guard let former = try? Certificate(canonical: bytes), former.kind == .issuer,
+            former.signingKey == request.issuerKey, bundle.root(of: former) != nil, let name = former.hostName
+        else { throw .notRenewable }
+        self.init(name: name, key: former.signingKey, names: former.names, joined: former.notBefore)
+    }
+
     /// The certificate for the host's issuer.
     package func certificate(
         of domain: String, by root: SigningKeyPair, at now: WallTime,
@@ -210,6 +224,8 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case unregistered(String)
     case mayNotOperate(String)
     case removed
+    case notRenewable
+    case nameTaken(String)
     case noManager
     case tooManyManagers
     case rosterFull
@@ -232,6 +248,11 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
             "the host \(host) wasn't let in by an invitation, or was removed; have its issuer signed by mesh"
                 + " trust request and sign, or let it join again"
         case .removed: "the policy in force has removed this host; let it join again: mesh join --leave"
+        case .notRenewable:
+            "no root of the inviting host's domain vouches for this host's expired certificate; join it as a new host:"
+                + " mesh join --leave"
+        case .nameTaken(let host):
+            "another host has the name \(host) now; remove that one, or join as a new host: mesh join --leave"
         case .noManager: "this host is no manager, and has no root's key; do it on one that mesh hosts shows"
         case .tooManyManagers:
             "the domain has \(Limits.managersMaximum) managers, which is the maximum; remove one first: mesh hosts remove"

@@ -8,16 +8,18 @@ package struct JoinRequest: Hashable, Sendable {
     package var request: [UInt8]
     /// The joining host's clock: certificates would be of no use to one that is wrong.
     package var time: WallTime
+    /// The expired certificate of a host that asks to be renewed; nil from a new host.
+    package var former: [UInt8]?
 
-    package init(request: [UInt8], time: WallTime) {
+    package init(request: [UInt8], time: WallTime, former: [UInt8]? = nil) {
         self.request = request
         self.time = time
+        self.former = former
     }
 
     package func encoded() -> [UInt8] {
-        CBOR.array([
-            .unsigned(1), .bytes(request), time.item,
-        ]).encoded()
+        let items: [CBOR] = [.unsigned(1), .bytes(request), time.item]
+        return CBOR.array(items + (former.map { [.bytes($0)] } ?? [])).encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
@@ -25,6 +27,9 @@ package struct JoinRequest: Hashable, Sendable {
         guard kind == 1 else { throw .unexpected(field: "join request") }
         request = try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum)
         time = try fields.wallTime(1, "time")
+        if fields.has(2) {
+            former = try fields.bytes(2, "former certificate", maximum: Limits.certificateBytesMaximum)
+        }
     }
 }
 

@@ -29,6 +29,8 @@ package struct PlacementOrder: Hashable, Sendable {
     package var origin: Origin?
     /// The order stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
     package var isPause = false
+    /// In the removal of a host: the key id of its issuer. Another machine may take its name later.
+    package var hostKeyID: [UInt8]?
 
     package struct Origin: Hashable, Sendable {
         /// The host where the order was given.
@@ -80,6 +82,11 @@ package struct PlacementOrder: Hashable, Sendable {
     /// before it has proved itself puts that in force, and needs no key for it.
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
+    /// Whether the order is about another machine, which had this host's name before.
+    package func isAboutPredecessor(of issuerKeyID: [UInt8]) -> Bool {
+        hostKeyID.map { $0 != issuerKeyID } ?? false
+    }
+
     /// Whether it replaces another one that its author didn't know of.
     package func overrides(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, changesSpec(of: other) else {
@@ -118,6 +125,7 @@ extension PlacementOrder {
         /// Passed over by hosts that don't know it.
         static let origin: UInt64 = 64
         static let isPause: UInt64 = 140
+        static let hostKeyID: UInt64 = 162
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
@@ -128,6 +136,7 @@ extension PlacementOrder {
         fields.known[Key.origin] = origin.map {
             .array([.text($0.host), .members($0.predecessors, as: \.item)])
         }
+        fields.known[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
         if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
@@ -212,7 +221,7 @@ extension PlacementOrder {
         do {
             fields = try VersionedFields(
                 canonical: body, of: "placement order", keys: Key.domain...Key.subject,
-                later: [Key.origin, Key.isPause]
+                later: [Key.origin, Key.isPause, Key.hostKeyID]
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
@@ -221,6 +230,7 @@ extension PlacementOrder {
             domain: domain, issuedAt: fields.wallTime(Key.issuedAt, "issued at"),
             subject: Subject(fields.item(Key.subject, "subject")))
         isPause = fields.isTrue(Key.isPause)
+        hostKeyID = fields[Key.hostKeyID]?.asBytes
         guard let parts = try? CBORFields(array: fields[Key.origin]), let host = parts[0]?.asText,
             parts[1]?.asMembers != nil
         else { return }

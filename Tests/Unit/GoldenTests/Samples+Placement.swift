@@ -106,6 +106,8 @@ extension Samples {
             order.signed(by: given.operatorKey, certificate: given.placement)
         }
         try add("signed-order", orders + [first, second], write: signed, read: given.trust.read)
+        let removal = with(orders[2]) { $0.hostKeyID = filled(1, 16) }
+        try add("removal-order", [removal], write: signed, read: given.trust.read)
         try add("sealed-order", [orders[0], second]) { order in
             var sealing = given.sealing
             return sealing.seal(signed(order), under: order.key)

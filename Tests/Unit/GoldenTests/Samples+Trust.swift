@@ -84,6 +84,9 @@ extension Samples {
             .takeOver, .confirm(code: "123"),
         ]
         try add("host-order", orders)
+        try add(
+            "renewal-request", [JoinRequest(request: [2], time: given.time, former: [3])],
+            write: { $0.encoded() }, read: JoinRequest.init(canonical:))
         let replies: [HostReply] = [
             .done, .admitted(.refused("no")), .admitted(.admitted(given.grant, by: "a")),
             .admitted(.admitted(given.grant, by: "a", manages: true), isLast: true), .request([1]),

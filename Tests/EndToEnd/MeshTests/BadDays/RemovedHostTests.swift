@@ -42,7 +42,7 @@ struct RemovedHostTests {
     @Test("removed hosts stop their work and sites at first contact, keep their data, and join again")
     func removed() async throws {
         try Skip.unlessInstalled("caddy", "pebble", "openssl")
-        try await LocalNetwork.with("a", "b", "c") { hosts in
+        try await LocalNetwork.with("a", "b", "c", "fresh") { hosts in
             let a = hosts[0]
             let b = hosts[1]
             let c = hosts[2]
@@ -77,7 +77,14 @@ struct RemovedHostTests {
             try await eventually("the site on a again", within: Self.slow) {
                 try await page(at: "10.79.0.1", from: b).isSuccess
             }
+            try await eventually("a copy on a", within: Self.slow) {
+                try await holders(ledger, on: b) == ["a"]
+            }
             #expect(ledger.runs == runs, "the service has run on its former data")
+
+            // A fresh machine takes a removed host's name.
+            try await hosts[3].does(["join", "--host", "c", try await b.invite("--may-run", "*")])
+            #expect(try await b.does(["apply", try b.sleeper("new", "hosts: [c]")]).hasSuffix("runs on c\n"))
         }
     }
 }

@@ -48,6 +48,7 @@ enum JoinProperties {
                 made: TrustFixture.now, identity: grant, endpoints: known.endpoints, nodeFile: [1],
                 isShared: true
             ).encoded(),
+            JoinRequest(request: request.request, time: request.time, former: fixture.issuer.encoded).encoded(),
             code.encoded, Array(code.text.utf8), request.encoded(), answer.encoded(),
             HostOrder.admit(proof: SHA256.hash([]), request).encoded(),
             HostOrder.invite(proof: SHA256.hash([]), names: [pattern], for: .seconds(1)).encoded(),
