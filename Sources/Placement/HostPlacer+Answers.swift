@@ -58,7 +58,7 @@ extension HostPlacer {
                 continue
             }
             knowledge.take(status, at: past)
-            if isAlive { _ = knowledge.hear(status.host, beat: 1, [:], at: now) }
+            if isAlive { _ = knowledge.hear(status.host, beat: 1, of: nil, [:], at: now) }
         }
         knowledge.noteLiving(at: now)
         settleCounts(isNewcomer: true, at: now)

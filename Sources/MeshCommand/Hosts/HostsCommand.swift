@@ -37,6 +37,12 @@ struct HostsList: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
+        var output = try list()
+        output.warning += HostMembership.problem(options.directories.paths)?.warning ?? ""
+        return output
+    }
+
+    private func list() throws -> CommandOutput {
         let report = try HostsReport(options.directories.paths)
         if options.json { return CommandOutput(text: "\(report.json)\n") }
         let hosts: [KnownHost] = report.hosts
@@ -49,8 +55,9 @@ struct HostsList: Command {
                 text: clocks.isEmpty
                     ? "no host is known yet, this one included: another joins by mesh invite\n" : clocks)
         }
+        let absences = HostMembership.absences(hosts, at: KeyFiles.now()).map { $0 + "\n" }.joined()
         return CommandOutput(
-            text: report.table + clocks + internet
+            text: report.table + clocks + internet + absences
                 + (report.managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
     }
 }
@@ -98,7 +105,8 @@ struct HostsRemove: Command {
         let words =
             ending.map { "issuer:\($0.hex)" } + ["--reason", reason.isEmpty ? "host \(host.name)" : reason]
         if let domain = DomainHosts.running(paths), domain.key != nil {
-            try domain.send(.host(host.name, duty: PlacementOrder.removedDuty, labels: [:]))
+            try domain.send(
+                .host(host.name, duty: PlacementOrder.removedDuty, labels: [:]), hostKeyID: host.issuerKeyID)
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
         let notes = (try removal.endRoots(revoking: ending) + removal.takeoverNotes).map {

@@ -1,6 +1,7 @@
 // Two machines must not be one host. The one that was restored last stays, and the other ends all that it runs.
 
 import Identity
+import Placement
 import Primitives
 import SidecarProtocol
 import SystemIO
@@ -21,6 +22,19 @@ extension HostRestoration {
     }
 }
 
+extension CloneWatch {
+    init?(_ paths: MeshPaths, start: UInt64) {
+        guard let secret = FileBytes.read(paths.withDomain.issuerKeyFile, limit: 32, followsLink: false),
+            secret.count == 32
+        else { return nil }
+        let restoration = HostRestoration(in: paths.restoredFile, paths)?.time.milliseconds ?? 0
+        self.init(
+            RunMark(
+                number: .random(in: 0 ... .max), start: start, restoration: UInt64(clamping: restoration)),
+            secret: secret)
+    }
+}
+
 extension Placing {
     func announceRestoration() {
         guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
@@ -34,30 +48,5 @@ extension Placing {
             return announceRestoration()
         }
         replacement = heard
-    }
-}
-
-extension Runner {
-    /// Volumes and orders stay on the disk.
-    func standDown(for replacement: HostRestoration) {
-        log(HostRestoration.refusal.what)
-        do throws(RunnerFailure) {
-            try checked(FileBytes.replace(files.paths.replacedFile, with: replacement.encoded))
-        } catch {
-            log("\(error)")
-        }
-        leaveDomain()
-        let now = MonotonicTime.current()
-        for entry in supervisor.kept.values where entry.placement.scope == .domain {
-            end(entry, isStop: false, at: now)
-        }
-        for (order, _) in own.orders.values {
-            guard case .run(let spec, _, let turn) = order.subject else { continue }
-            let isOfMesh = IdentityPattern.meshOwn.matches(spec.workload)
-            let next = PlacementOrder(
-                domain: nil, issuedAt: WallTime.current(),
-                subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
-            _ = try? own.accept(next.unsigned(), at: now)
-        }
     }
 }

@@ -106,6 +106,8 @@ extension Samples {
             order.signed(by: given.operatorKey, certificate: given.placement)
         }
         try add("signed-order", orders + [first, second], write: signed, read: given.trust.read)
+        let removal = with(orders[2]) { $0.hostKeyID = filled(1, 16) }
+        try add("removal-order", [removal], write: signed, read: given.trust.read)
         try add("sealed-order", [orders[0], second]) { order in
             var sealing = given.sealing
             return sealing.seal(signed(order), under: order.key)
@@ -130,6 +132,8 @@ extension Samples {
             kind: .init(rawValue: 1)!, sender: "c", origin: origin, term: term, voters: voters, run: 4,
             time: given.now.monotonic)
         try add("lease-message", [message], item: \.item, read: LeaseMessage.init)
+        let marks = bareAndFull(RunMark(number: 1, start: 2, restoration: 3)) { $0.code = filled(4) }
+        try add("run-mark", marks, item: \.item, read: RunMark.init)
         let claims = bareAndFull(HostStatus.Assignment(epoch: 5, version: 6, standing: .starting)) {
             $0.isOnTrial = true
             $0.statedSigns = InstanceFlags(rawValue: 3)
