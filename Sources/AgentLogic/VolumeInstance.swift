@@ -1,4 +1,4 @@
-// One volume's content on one host: its directory there, or a copy.
+// The content of a volume on one host: its directory there, or a copy.
 
 import Placement
 

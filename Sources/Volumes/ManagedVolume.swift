@@ -92,6 +92,9 @@ package struct ManagedVolume {
         return count > 0 ? String(decoding: buffer.prefix(count), as: UTF8.self) : nil
     }
 
+    /// Whether it is mesh's link to the directory of a bind.
+    package var isUsersDirectory: Bool { name.hasPrefix("bind-") && linkTarget != nil }
+
     /// A backup would silently omit the volume.
     package func refuseBrokenLink() throws(CommandError) {
         guard FileStatus(directory) == nil else { return }

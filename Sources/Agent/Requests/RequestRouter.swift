@@ -38,7 +38,7 @@ final class RequestRouter {
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
         // A host that has just booted answers this before it hears its domain.
-        if request == .inventory { return .bytes(HostInventory.own(paths).encoded()) }
+        if request == .inventory { return .bytes(HostInventory.answer(paths).encoded()) }
         let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
         self.volumes = volumes
         switch request {

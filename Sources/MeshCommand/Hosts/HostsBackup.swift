@@ -46,7 +46,9 @@ struct HostsBackup: Command {
         try sealed.write(label.encoded())
         let groups = HostsBackup.volumesInUse(paths)
         var doubts: [String] = []
-        let broken = ManagedVolume.all(in: paths).filter { FileStatus($0.directory) == nil }.map {
+        let broken = ManagedVolume.all(in: paths).filter {
+            FileStatus($0.directory) == nil && !$0.isUsersDirectory
+        }.map {
             Table.visible("mesh: the backup lacks \($0.title), which is a link that leads nowhere") + "\n"
         }
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
@@ -81,7 +83,7 @@ struct HostsBackup: Command {
     /// the state directory would hold only the link.
     private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
-        for volume in ManagedVolume.all(in: paths) {
+        for volume in ManagedVolume.all(in: paths) where !volume.isUsersDirectory {
             let launches = Set(VolumeWriters(of: [volume.title], in: paths).launches)
             guard !launches.isEmpty || volume.isLinked else { continue }
             let joined = groups.filter { !$0.launches.isDisjoint(with: launches) }

@@ -40,7 +40,7 @@ struct VolumeRemove: Command {
                 ).text
         }
         for volume in volumes {
-            let target: String? = volume.name.hasPrefix("bind-") ? volume.linkTarget : nil
+            let target: String? = volume.isUsersDirectory ? volume.linkTarget : nil
             let run = try UserNamespaceRun.removeTrees([volume.directory])
             guard run.hasSucceeded else {
                 throw CommandError(

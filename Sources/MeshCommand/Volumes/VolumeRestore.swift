@@ -95,11 +95,13 @@ struct VolumeRestore: Command {
     }
 
     private func useCopy(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
-        guard let record = VolumeRecords(paths: paths).copies(of: [volume.title]).first else {
+        guard var record = VolumeRecords(paths: paths).copies(of: [volume.title]).first else {
             throw CommandError(
                 "this host has no copy of \(volume.title)", fix: "name a file of mesh volume backup",
                 exitCode: 64)
         }
+        // A new id tells a person's choice from a takeover that broke off.
+        record.lineages = [:]
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
         return answer(
             record.volumes.map { ManagedVolume($0, in: paths) },
@@ -116,10 +118,7 @@ struct VolumeRestore: Command {
             throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
         }
         try volume.refuseMounted()
-        // The link of a bind is mesh's own.
-        if volume.linkTarget != nil,
-            LineageRecords(paths: paths).record(of: volume.title)?.location.isEmpty != false
-        {
+        if volume.linkTarget != nil, !volume.isUsersDirectory {
             throw CommandError(
                 "\(volume.directory) is a link, and what it leads to stays as it is",
                 fix: "remove the link first, or unpack \(file) there")

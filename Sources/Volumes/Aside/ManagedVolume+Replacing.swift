@@ -23,10 +23,15 @@ extension ManagedVolume {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: title, paths)
         let records = LineageRecords(paths: paths)
         try records.locking(title) {
+            var record = LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
+            // A stopped service may not use the volume for long, and the gate has to notice a change meanwhile.
+            record.hadEntries = (try? MarkerAttribute.sighting(of: source))?.isEmpty == false
+            if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: source) {
+                record.marked = marker.point
+            }
             try setAside(paths)
             try move(source, to: directory, paths)
-            try records.write(
-                LineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max)), of: title)
+            try records.write(record, of: title)
         }
     }
 

@@ -1,5 +1,6 @@
 // The volumes and copies that a host has now, by its own word over a link. Its status may be older, and nobody has signed that.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -15,7 +16,7 @@ package enum HostInventory {
     private static let freshSeconds = 15
 
     /// A status with nothing but this host's records.
-    package static func own(_ paths: MeshPaths) -> HostStatus {
+    static func own(_ paths: MeshPaths) -> HostStatus {
         var status = HostStatus(host: ImageHost.ownName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
         status.details.lineages = LineageRecords(paths: paths).all
@@ -28,6 +29,25 @@ package enum HostInventory {
         status.volumes = Set(
             ManagedVolume.all(in: paths).filter { !$0.name.contains("@") && FileStatus($0.directory) != nil }
                 .map(\.title))
+        return status
+    }
+
+    /// The same for another host, which may delete data by it. A directory may have changed since its last examination.
+    package static func answer(_ paths: MeshPaths) -> HostStatus {
+        var status: HostStatus = own(paths)
+        let records = LineageRecords(paths: paths)
+        for volume in (status.details.lineages ?? [:]).keys {
+            status.details.lineages?[volume] = records.locking(volume) {
+                guard var record = records.record(of: volume) else { return nil }
+                guard record.hold == nil else { return record }
+                var gate = VolumeGate(
+                    sighting: (try? MarkerAttribute.sighting(of: ManagedVolume(volume, in: paths).directory))
+                        ?? nil)
+                gate.isInUse = !VolumeWriters(of: [volume], in: paths).launches.isEmpty
+                record.hold = gate.examine(record, nonce: 0).hold
+                return record
+            }
+        }
         return status
     }
 

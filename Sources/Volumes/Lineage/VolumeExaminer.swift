@@ -69,17 +69,17 @@ package struct VolumeExaminer {
         if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
             hosts = HostInventory.refreshing(hosts, holders: holders, own: own, paths)
         }
-        let isInUse: Bool = !VolumeWriters(of: volumes, in: paths).launches.isEmpty
-        return examine(among: hosts, isInUse: isInUse, epoch: epoch, prepares: true).isEmpty
+        return examine(among: hosts, epoch: epoch, prepares: true).isEmpty
     }
 
     /// The order may name another home by now, so no epoch is taken from it.
     private func noteUse() {
-        let isRunning: Bool = !VolumeWriters(of: volumes, in: paths).launches.isEmpty
-        // After an end, a volume without a record has been removed or set aside.
-        for volume in volumes
-        where isRunning || records.record(of: volume)?.chosenOver == nil && records.record(of: volume) != nil
-        {
+        for volume in volumes {
+            // After an end, a volume without a record has been removed, and a chosen one has replaced the program's.
+            guard
+                isInUse(volume)
+                    || records.record(of: volume).map({ $0.chosenOver == nil && $0.hold == nil }) == true
+            else { continue }
             _ = examine(volume, among: [], isInUse: true, epoch: nil, prepares: false)
         }
     }
@@ -88,13 +88,12 @@ package struct VolumeExaminer {
 
     /// Tests the volumes before a snapshot, and gives them their order's epoch.
     package func verify(_ group: VolumeGroup) throws {
-        let isInUse: Bool = !VolumeWriters(of: volumes, in: paths).launches.isEmpty
         let holds = examine(
-            among: isAlone ? [] : statuses() ?? [], isInUse: isInUse, epoch: epoch, prepares: false)
+            among: isAlone ? [] : statuses() ?? [], epoch: epoch, prepares: false)
         if let volume = holds.keys.min() {
             throw CommandError(
                 "the directory of \(volume) isn't the data that \(group.title) had",
-                fix: isInUse ? "mesh restart \(group.workloads[0]) shows the choices" : "see mesh ps")
+                fix: isInUse(volume) ? "mesh restart \(group.workloads[0]) shows the choices" : "see mesh ps")
         }
         guard !isAlone else { return }
         let stored = VolumeRecords(paths: paths)
@@ -136,18 +135,22 @@ package struct VolumeExaminer {
 
     // MARK: One volume
 
+    private func isInUse(_ volume: String) -> Bool {
+        !VolumeWriters(of: [volume], in: paths).launches.isEmpty
+    }
+
     private func statuses() -> [HostStatus]? {
         (try? DomainHosts.ofVolumes(paths)?.all())?.map(\.hostStatus).filter { $0.host != own }
     }
 
-    private func examine(among hosts: [HostStatus], isInUse: Bool, epoch: UInt64?, prepares: Bool) -> [String:
+    private func examine(among hosts: [HostStatus], epoch: UInt64?, prepares: Bool) -> [String:
         LineageRecord.Hold]
     {
         var holds: [String: LineageRecord.Hold] = [:]
         let all: [HostStatus] = isAlone ? [] : hosts + [HostInventory.own(paths)]
         for volume in volumes {
             holds[volume] = examine(
-                volume, among: all, isInUse: isInUse, epoch: epoch, prepares: prepares)
+                volume, among: all, isInUse: isInUse(volume), epoch: epoch, prepares: prepares)
         }
         return holds
     }

@@ -76,6 +76,9 @@ package enum OriginDirectory {
             record.location = path
             // Another file system may have dropped the marker.
             record.marked = nil
+            if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: path) {
+                record.marked = marker.point
+            }
             try records.write(record, of: volume.title)
         }
         guard FileStatus(stale, followsLink: false) != nil else { return "the data is at \(path) again" }

@@ -151,7 +151,7 @@ extension [Mount] {
 }
 
 extension WorkloadConfiguration {
-    /// Its images, each with the name by which a `Mount` knows its program.
+    /// The config's images, each with the name by which a `Mount` knows its program.
     package var programImages: [(program: String, image: ImageSettings)] {
         let first: WorkloadProgram? = leader
         let all: [(program: String, image: ImageSettings)] =

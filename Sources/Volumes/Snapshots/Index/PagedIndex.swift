@@ -6,6 +6,7 @@
 //   its history, and a change touches one page, one group and the root. Pages are read when they are needed. The file `index`
 //   holds the root; 0.2.0 wrote a whole `SnapshotIndex` there.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

@@ -10,6 +10,7 @@
 //
 //   The volumes belong to a program that runs meanwhile, so every name is opened within its directory and no link is followed.
 
+import CLinuxShims
 import Glibc
 import HostSupport
 import Primitives

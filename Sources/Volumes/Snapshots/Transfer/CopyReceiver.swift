@@ -9,6 +9,7 @@
 //   All steps follow the pages that differ. Only the file `unfinished`, which a transfer leaves when it breaks off, makes the
 //   next one look at the whole store.
 
+import AgentLogic
 import CLinuxShims
 import Glibc
 import HostClient

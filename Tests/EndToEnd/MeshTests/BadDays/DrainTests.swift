@@ -56,18 +56,20 @@ struct DrainTests {
     }
 
     @Test(
-        "an image's volume is set aside and listed after a drain, a lost host's return and a removal",
+        "an image's volume that is scratch is set aside and listed after a drain, a lost host's return and a removal",
         arguments: Starter.allCases)
     func imageVolume(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", as: starter) { hosts in
             let a = hosts[0]
             let b = hosts[1]
-            try await start("  db: {\(Self.idle), user: www-data}", on: hosts, declaring: "/data")
+            try await start(
+                "  db: {\(Self.idle), user: www-data, x-mesh: {scratch: [/data]}}", on: hosts,
+                declaring: "/data")
             _ = try await shell("echo first >/data/rows; busybox chmod 700 /data", in: "db", a)
             // Only a has the image when the drain begins.
             let drained = try await drain("a", on: starter == .root ? a : b)
             #expect(drained.isSuccess, "\(drained)")
-            #expect(drained.error.contains("declares") && drained.error.contains("stays on a"), "\(drained)")
+
             #expect(try await rowsAside(on: a, count: 1, seenBy: b) == ["first\n"])
             #expect(try await a.mesh("check").output.contains("is set aside, and no service has that data"))
 

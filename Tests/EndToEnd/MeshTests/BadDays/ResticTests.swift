@@ -24,6 +24,7 @@ struct ResticTests {
                 stop_signal: SIGKILL
                 x-mesh:
                   backup: {\(backup)}
+                  shared: [\(volumes.isEmpty ? "" : "/out")]
             volumes: {data: {}, notes: {}}
 
             """, to: "compose.yaml")

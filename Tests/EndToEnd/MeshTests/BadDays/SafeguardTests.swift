@@ -36,19 +36,19 @@ struct SafeguardTests {
             try await DataTests().join([b], to: a)
             let file = """
                 name: p
-                x-mesh: {copies: 2}
+                x-mesh: {egress: none}
                 services:
-                  bind: {\(Self.idle), volumes: [./files:/data], x-mesh: {backup: {to: /srv/b}}}
-                  nested: {\(Self.idle), volumes: [outer:/srv], x-mesh: {copies: 2}}
+                  bind: {\(Self.idle), volumes: ['.:/data'], x-mesh: {backup: {to: /srv/b}}}
+                  nested: {\(Self.idle), volumes: [outer:/srv], deploy: {replicas: 2}, x-mesh: {copies: 2}}
                   typo: {\(Self.idle), x-mseh: {egress: none}}
-                volumes: {outer: {x-mesh: {copies: 2}}}
+                volumes: {outer: {x-mesh: {egress: none}}}
 
                 """
             try a.mesh.write(file, to: "compose.yaml")
             let expected = [
                 "x-mesh has no effect", "volumes.outer.x-mesh has no effect",
                 "services.typo.x-mseh has no effect",
-                "p/bind: backup has no effect on the host's \(a.mesh.work)/files",
+                "p/bind: backup has no effect without a mount that holds data",
                 "p/nested: copies has no effect on the volume that its image declares at /data",
             ]
             let plan = try await a.mesh("plan")

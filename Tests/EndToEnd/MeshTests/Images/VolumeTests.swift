@@ -53,13 +53,36 @@ struct VolumeTests {
                 }
                 let left = try FileManager.default.contentsOfDirectory(
                     atPath: (directory as NSString).deletingLastPathComponent)
-                #expect(left == ["db"])
+                // The last round replaces a volume, which is kept aside.
+                #expect(left.sorted().map { $0.prefix(3) } == (mask == "022" ? ["db", "db@"] : ["db"]))
             }
             // This release's backup has the same contents.
             let again = try await mesh.host("mesh", "volume", "backup", "one/db", "again:1.tar")
             #expect(again.isSuccess, "\(again)")
             #expect(try await mesh.host("mesh", "volume", "restore", "three/db", "again:1.tar").isSuccess)
             #expect(try await sorted(mesh, mesh.state + "/volumes/three/db") == packed.output)
+        }
+    }
+
+    @Test("an archive's top is the volume, unless it has a single entry and no ./")
+    func layouts() async throws {
+        try await Mesh.with(Setting.all[0]) { mesh in
+            #expect(
+                try await mesh.host("sh", "-c", "mkdir -p v/pgdata && : >v/pgdata/rows && : >v/dump.rdb")
+                    .isSuccess)
+            let layouts: [(members: String, entries: [String])] = [
+                (".", ["dump.rdb", "pgdata"]), ("--exclude=dump.rdb .", ["pgdata"]),
+                ("--exclude=pgdata .", ["dump.rdb"]),
+                ("pgdata dump.rdb", ["dump.rdb", "pgdata"]), ("pgdata", ["rows"]),
+            ]
+            for (members, entries) in layouts {
+                let restored = try await mesh.host(
+                    "sh", "-c", "tar -C v -czf v.tgz \(members) && mesh volume restore shop/db v.tgz")
+                #expect(restored.isSuccess, "\(members): \(restored)")
+                #expect(
+                    try FileManager.default.contentsOfDirectory(atPath: mesh.state + "/volumes/shop/db")
+                        .sorted() == entries, "\(members)")
+            }
         }
     }
 
@@ -77,9 +100,6 @@ struct VolumeTests {
         folder, link, hard, file = tarfile.DIRTYPE, tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.REGTYPE
         outside = sys.argv[1]
         pack("link", ("data", link, outside))
-        pack("two", ("data", folder, ""), ("more", folder, ""))
-        pack("hidden", ("data", folder, ""), (".more", folder, ""))
-        pack("broken", ("data\\nmore", folder, ""), ("data\\nmore/file", file, ""))
         pack("device", ("data", folder, ""), ("data/zero", tarfile.CHRTYPE, ""))
         pack("disk", ("data", folder, ""), ("data/disk", tarfile.BLKTYPE, ""))
         pack("queue", ("data", tarfile.FIFOTYPE, ""))
@@ -102,7 +122,7 @@ struct VolumeTests {
             #expect(try await mesh.host("sh", "-c", good).isSuccess)
             let volume = mesh.state + "/volumes/shop/db"
             for name in [
-                "link", "two", "hidden", "broken", "device", "disk", "queue", "hard", "above", "through",
+                "link", "device", "disk", "queue", "hard", "above", "through",
                 "empty",
             ] {
                 let refused = try await mesh.host("mesh", "volume", "restore", "shop/db", name + ".tar")

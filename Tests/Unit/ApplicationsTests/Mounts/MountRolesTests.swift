@@ -13,7 +13,7 @@ struct MountRolesTests {
     }
 
     private func service(
-        _ name: String = "db", _ volumes: [String], in directory: String = "/home/u/shop",
+        _ name: String = "db", _ volumes: [String], in directory: String = "/srv/u/shop",
         namespace: String = "shop",
         declared: [String] = [], _ change: (inout PlacementSettings) -> Void = { _ in }
     ) throws -> MountRoles.Service {
@@ -47,7 +47,7 @@ struct MountRolesTests {
             ("./app.conf:/x:ro", .carried), ("./html:/x:ro", .host), ("/var/log/app:/x:ro", .host),
             ("/etc:/x", .host),
             ("/dev/dri:/x", .host), ("/srv/pipe:/x", .host), ("/:/x", .host), (".:/x", .local),
-            ("/home:/x", .local),
+            ("/srv/u:/x", .local),
             ("/var/lib/mesh/volumes:/x", .local),
         ])
     func roles(volume: String, role: Mount.Role) throws {
@@ -79,7 +79,7 @@ struct MountRolesTests {
             ]
             return Array(try MountRoles(services, surroundings).mounts.joined())
         }
-        let here = try mounts(in: "/home/u/shop")
+        let here = try mounts(in: "/srv/u/shop")
         #expect(here.map(\.subpath) == ["/www", "/a.conf", "", ""] && here.allSatisfy { $0.role == .data })
         #expect(Set(here.map(\.volume)).count == 2 && here[0].volume.hasPrefix("bind-data-"))
         #expect(try mounts(in: "/opt/shop").map(\.volume) == here.map(\.volume))
@@ -95,7 +95,7 @@ struct MountRolesTests {
             narrow.mounts[0].map { [$0.volume, $0.subpath] } == [[volume, "/16"]] && narrow.absorbed.isEmpty)
         #expect(
             try MountRoles([service("db", ["./data:/db"])], surroundings).absorbed == [
-                volume: "/home/u/shop/data"
+                volume: "/srv/u/shop/data"
             ])
     }
 
