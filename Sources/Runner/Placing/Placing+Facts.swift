@@ -66,7 +66,10 @@ extension Placing {
             return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
         guard !spec.isOutline else { return "it has no key to its secrets yet" }
-        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) { return obstacle }
+        if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
+        {
+            return obstacle
+        }
         for path in spec.paths where spec.needs(path: path) {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }

@@ -218,9 +218,8 @@ extension Placing {
             fallbacks[name] = nil
             scheduleUpdates(of: name, by: nil)
             changed.insert(name)
-        case .host(host, _, _)
-        where Placing.issuerCertificate(paths).map({ order.isAboutPredecessor(of: $0.signingKey.keyID) })
-            == true:
+        case .host(host, _, _) where isAboutPredecessor(order):
+            store?.nextCheckAt = MonotonicTime.current()
             facts.duty = .open
             facts.labels = [:]
             placer.begin(after: UInt64(max(0, order.issuedAt.milliseconds)))

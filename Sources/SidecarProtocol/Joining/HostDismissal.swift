@@ -6,9 +6,9 @@ import Workloads
 package enum HostDismissal: Hashable, Sendable {
     /// `mesh hosts remove` has ended its keys.
     case removed
-    /// Its backup was restored on another machine.
+    /// The host's backup was restored on another machine.
     case replaced
-    /// It runs from a copy of the disk of a host that was running already. The file records that.
+    /// The machine runs from a copy of the disk of a host that was running already. The file records that.
     case clone(file: String)
 
     /// Nil while the domain trusts this host's issuer.

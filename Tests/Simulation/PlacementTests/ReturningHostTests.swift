@@ -112,7 +112,7 @@ struct ReturningHostTests {
         run(&leases, ["b": present, "c": present], 10..<25)
         #expect(leases["c"]?.deadline != nil)
 
-        // Its order is as old as its promise, and the former home still can't hear the present one.
+        // The voter's order is as old as its promise, and the former home still can't hear the present one.
         leases["b"] = Lease(image, host: "b", run: 2, at: time(25))
         run(&leases, ["b": former, "c": present], 25..<27)
         run(&leases, ["a": former, "b": former, "c": present], 27..<40) { $0 == "b" || $1 == "b" }

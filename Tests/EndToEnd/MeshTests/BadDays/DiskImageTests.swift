@@ -89,10 +89,6 @@ struct DiskImageTests {
         try await eventually("the clone to stand down", within: Self.slow) {
             try await type("mesh", "ps").error.contains("has a copy of the disk of a host that runs")
         }
-        try await eventually("the end of the clone's programs") {
-            await spare.processes().allSatisfy {
-                ["mesh-node", "mesh-runner"].contains(Processes.name(of: Int($0)) ?? "")
-            }
-        }
+        try await spare.runsNothing()
     }
 }

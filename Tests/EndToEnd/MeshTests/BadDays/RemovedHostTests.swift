@@ -16,7 +16,6 @@ struct RemovedHostTests {
         try await ledger.volume(on: host)["copies"].list.compactMap { $0["host"].text }
     }
 
-    /// The agent, which makes backups and tends sites, is a process of `mesh`.
     private func standsDown(_ host: Host) async throws {
         var listed: Outcome?
         try await eventually("\(host.name) to hear of its removal: \(host.nodeLog)", within: Self.slow) {
@@ -24,11 +23,7 @@ struct RemovedHostTests {
             return listed?.error.contains("this host was removed") == true
         }
         #expect(listed?.ending == .exited(1) && listed?.error.contains("mesh join --leave TOKEN") == true)
-        var names: Set<String> = []
-        try await eventually("the end of \(names) on \(host.name)", within: Self.slow) {
-            names = Set(await host.processes().compactMap { Processes.name(of: Int($0)) })
-            return names.isSubset(of: ["mesh-node", "mesh-runner"])
-        }
+        try await host.runsNothing()
         for command in ["check", "alerts"] {
             let told = try await host.mesh(command)
             #expect(
@@ -49,12 +44,13 @@ struct RemovedHostTests {
             _ = try await Pebble(on: b, at: "10.79.0.2", leadingTo: "10.79.0.2")
             let ledger = try await LedgerHosts(hosts, settings: "copies: 2")
             try await b.does(["join", "--host", "b", try await a.invite("--managers")])
-            try await c.does(["join", "--host", "c", try await a.invite("--may-run", "*")])
+            try await c.does(["join", "--host", "c", try await b.invite("--may-run", "*")])
             try await c.does(["apply", try c.sleeper("own")])
             let web = try a.config(
                 "web", "command: [python3, -m, http.server, '8080']", "serves: [8080]",
                 "site: http://web.example.com")
-            try await ledger.type(a, "apply", web)
+            let lone = try a.sleeper("lone", "image: ledger", "volumes: [\"lone:/data\"]", "hosts: [c]")
+            try await ledger.type(a, "apply", web, lone)
             try await eventually("the site on a, and a copy on b", within: Self.slow) {
                 try await page(at: "10.79.0.1", from: b).isSuccess ? holders(ledger, on: b) == ["b"] : false
             }
@@ -85,6 +81,12 @@ struct RemovedHostTests {
             // A fresh machine takes a removed host's name.
             try await hosts[3].does(["join", "--host", "c", try await b.invite("--may-run", "*")])
             #expect(try await b.does(["apply", try b.sleeper("new", "hosts: [c]")]).hasSuffix("runs on c\n"))
+            // The name doesn't bring the data of a service without copies.
+            try await eventually("the missing data to be told") {
+                try await b.mesh("ps").output.contains("default/lone was on an earlier machine of this name")
+            }
+            #expect(!FileManager.default.fileExists(atPath: hosts[3].mesh.state + "/volumes/default/lone"))
+            for host in hosts { await host.stopHard() }
         }
     }
 }

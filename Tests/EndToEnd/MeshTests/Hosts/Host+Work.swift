@@ -23,6 +23,17 @@ extension Host {
         return try JSON(parsing: outcome.output)["workloads"].list.filter { $0["host"].text == nil }
     }
 
+    /// Waits until only the node and the runner are left: no workload, and no agent, which makes backups and tends sites.
+    func runsNothing() async throws {
+        var left: [String] = []
+        try await eventually("the end of \(left) on \(name)") {
+            left = await processes().compactMap { Link.target(of: "/proc/\($0)/exe") }.filter {
+                !$0.hasSuffix("/mesh-node") && !$0.hasSuffix("/mesh-runner")
+            }
+            return left.isEmpty
+        }
+    }
+
     /// The launcher of each instance that runs here, by `NAMESPACE/NAME.NUMBER`.
     func launchers(in bin: String? = nil) async throws -> [String: Int] {
         var found: [String: Int] = [:]
