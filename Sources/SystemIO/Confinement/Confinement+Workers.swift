@@ -50,6 +50,8 @@ extension SystemCalls {
                 "inotify_init1", SYS_inotify_init1, because: "the changes in a volume with many files"),
             SystemCall("inotify_add_watch", SYS_inotify_add_watch, because: "a directory of such a volume"),
             SystemCall("inotify_rm_watch", SYS_inotify_rm_watch, because: "a directory that has left it"),
+            SystemCall(
+                "ioctl", SYS_ioctl, .is(1, 0x4004_9409), only: "FICLONE", because: "a large file, in a pause"),
             SystemCall("flistxattr", SYS_flistxattr, because: "a snapshot has extended attributes"),
             SystemCall("fgetxattr", SYS_fgetxattr, because: "a snapshot has extended attributes"),
             SystemCall("lsetxattr", SYS_lsetxattr, because: "unpacking: extended attributes"),

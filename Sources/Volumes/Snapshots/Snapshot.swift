@@ -34,6 +34,7 @@ struct Snapshot {
         self.store = store
         var isWhole = false
         let obstacle: CommandError?
+        let overrun: CommandError?
         do {
             try store.make()
             let roots = volumes.map { volume in
@@ -51,8 +52,9 @@ struct Snapshot {
                 if number > 0 { sleep(2) }
                 isWhole = try take(volumes, worker, paths)
             }
-            // A pass that was cut short has left no index that fits the files.
-            if !isWhole { _ = try worker.pass(VolumeWriters(of: volumes, in: paths)) }
+            overrun = worker.overrun
+            // A pass that was cut short has left no index that fits the files. An overrun has had no such pass.
+            if !isWhole, overrun == nil { _ = try worker.pass(VolumeWriters(of: volumes, in: paths)) }
             try worker.save()
             obstacle = worker.obstacle
         } catch {
@@ -61,6 +63,7 @@ struct Snapshot {
             throw error
         }
         guard !isWhole else { return }
+        if let overrun { throw overrun }
         guard let obstacle else { return nil }
         throw CommandError(
             "its files are too many to be checked in a pause of one second, and \(obstacle.what)",
@@ -95,6 +98,7 @@ struct Snapshot {
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
             if monotonicMilliseconds() - begin < 200 { break }
         }
+        guard worker.overrun == nil else { return false }
         let writers = VolumeWriters(of: volumes, in: paths)
         let begin = monotonicMilliseconds()
         defer { pauseMilliseconds = max(pauseMilliseconds, monotonicMilliseconds() - begin) }

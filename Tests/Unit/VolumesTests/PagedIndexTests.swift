@@ -52,7 +52,7 @@ struct PagedIndexTests {
             let all = try again.references(notIn: PagedIndex(in: scene.snapshot))
             #expect(all.groups.count + all.pages.count == pages.count)
             var read: [UInt64: NamedNode] = [:]
-            try PagedIndex(index.root, in: scene.snapshot).forEach { read[$0] = $1 }
+            try PagedIndex(index.root, in: scene.snapshot).forEachNode { read[$0] = $1 }
             #expect(read == model)
         }
         #expect(groups > 1)

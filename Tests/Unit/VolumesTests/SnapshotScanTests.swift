@@ -307,3 +307,53 @@ struct ScanRootTests {
         #expect(try mounts("/data") == mounts("/data", inside))
     }
 }
+
+@Suite("Large files that keep changing")
+struct BusyFileTests {
+    @Test("files are cloned from two thirds of the pause on, and no pause is tried beyond twice its length")
+    func forecast() {
+        var forecast = PauseForecast(limit: 900)
+        forecast.note(1, named: Array("log".utf8), on: 1, took: 44)
+        forecast.note(2, named: Array("table".utf8), on: 1, took: 555)
+        #expect(forecast.slowFiles(on: 1).isEmpty)
+        forecast.note(2, named: Array("table".utf8), on: 1, took: 556)
+        #expect(
+            forecast.slowFiles(on: 1) == [2] && forecast.slowFiles(on: 2).isEmpty
+                && forecast.slowFiles(on: nil).isEmpty)
+        forecast.note(3, named: Array("ibdata".utf8), on: 1, took: 1_200)
+        #expect(forecast.overrun(cloning: []) == nil)
+        forecast.note(1, named: Array("log".utf8), on: 1, took: 45)
+        #expect(forecast.overrun(cloning: [])?.what.contains("ibdata") == true)
+        #expect(forecast.slowFiles(on: 1) == [1, 2, 3] && forecast.overrun(cloning: [3]) == nil)
+    }
+
+    @Test(
+        "a clone shows the file as it was in the pause, and without clones the file is named",
+        arguments: [true, false])
+    func clones(canClone: Bool) throws {
+        let volume = try WatchedVolume { settings in
+            settings.watchedNodesMinimum = .max
+            // Every read takes too long, and every file keeps changing.
+            settings.pauseMilliseconds = 0
+            settings.settlingNanoseconds = 1 << 50
+            settings.makeClone = { source, target in
+                canClone
+                    && FileBytes.read(source, upTo: 1 << 30).map { FileBytes.write($0, to: target) } == true
+            }
+        }
+        let blocks = [UInt8](repeating: 1, count: 1_000)
+        try volume.scene.write("table", blocks: blocks)
+        try volume.pass()
+        #expect((volume.scan.overrun?.what.contains("table") == true) == !canClone)
+        try volume.scene.write("table", blocks: [2, 3])
+        let paused = FileBytes.read(volume["table"])
+        try volume.pass(.init(deadline: .max))
+        let copy = SnapshotStore.file(volume.inode("table"), in: volume.scene.snapshot)
+        #expect((FileBytes.read(copy) == paused) == !canClone)
+        try volume.scene.write("table", blocks: [4])
+        try volume.scan.save()
+        #expect(FileBytes.read(copy) == paused)
+        try volume.pass()
+        #expect(try volume.isExact() && !FileBytes.names(in: volume.scene.snapshot).contains("clone"))
+    }
+}

@@ -109,7 +109,8 @@ import Testing
         let requests: [ScanMessage] = [
             .begin([SnapshotRoot(name: "data", path: "/data")]),
             .pass(.init(mapped: [1], open: [2], deadline: 3)),
-            .read(node: 1, blocks: [2]), .state(.late, isWatching: true, obstacle: Snapshot.tooBusy),
+            .read(node: 1, blocks: [2]),
+            .state(.late, isWatching: true, obstacle: Snapshot.tooBusy, overrun: nil),
             .blocks([[1]]),
         ]
         try Mutations.check("scan-message", of: Self.properties, from: requests.map { $0.encoded() })

@@ -117,7 +117,7 @@ final class PagedIndex {
     }
 
     /// Visits the nodes that are in the pages.
-    func forEach(_ body: (UInt64, NamedNode) throws -> Void) throws {
+    func forEachNode(_ body: (UInt64, NamedNode) throws -> Void) throws {
         for group in root.groups.rows {
             for reference in try page(group).rows {
                 let rows = try page(reference).rows
@@ -279,7 +279,7 @@ extension PagedIndex {
         var index = SnapshotIndex()
         var children: [UInt64: [(name: [UInt8], node: UInt64)]] = [:]
         var names = root.volumes.count
-        try forEach { id, named in
+        try forEachNode { id, named in
             index.nodes[id] = named.node
             for name in named.names { children[name.parent, default: []].append((name.name, id)) }
             names += named.names.count

@@ -14,8 +14,8 @@ enum ScanMessage: Equatable {
     case save
     case read(node: UInt64, blocks: [UInt64])
 
-    /// Answers the first three; see `SnapshotScan` for `isWatching` and `obstacle`.
-    case state(Outcome, isWatching: Bool, obstacle: CommandError?)
+    /// Answers the first three; see `SnapshotScan` for the labelled values.
+    case state(Outcome, isWatching: Bool, obstacle: CommandError?, overrun: CommandError?)
     case blocks([[UInt8]])
     case failure(CommandError)
 
@@ -34,8 +34,11 @@ enum ScanMessage: Equatable {
                 ]
             case .save: [.unsigned(2)]
             case .read(let node, let blocks): [.unsigned(3), .unsigned(node), numbers(blocks)]
-            case .state(let outcome, let isWatching, let obstacle):
-                [.unsigned(4), .unsigned(outcome.rawValue), .bool(isWatching), obstacle.map(item) ?? .null]
+            case .state(let outcome, let isWatching, let obstacle, let overrun):
+                [
+                    .unsigned(4), .unsigned(outcome.rawValue), .bool(isWatching), obstacle.map(item) ?? .null,
+                    overrun.map(item) ?? .null,
+                ]
             case .blocks(let blocks): [.unsigned(5), .byteStrings(blocks)]
             case .failure(let error): [.unsigned(6), item(error)]
             }
@@ -63,7 +66,10 @@ enum ScanMessage: Equatable {
                     deadline: fields[2]?.asUnsigned.map { Int(clamping: $0) }, isThorough: fields.isTrue(3)))
         case 2: self = .save
         case 3: self = try .read(node: fields.unsigned(0), blocks: numbers(1))
-        case 4: self = .state(try fields.choice(0), isWatching: fields.isTrue(1), obstacle: try? failure(2))
+        case 4:
+            self = .state(
+                try fields.choice(0), isWatching: fields.isTrue(1), obstacle: try? failure(2),
+                overrun: try? failure(3))
         case 5: self = .blocks(try fields.byteStrings(0))
         case 6: self = .failure(try failure(0))
         default: throw fields.refusal()

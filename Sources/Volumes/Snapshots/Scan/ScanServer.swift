@@ -112,7 +112,10 @@ struct ScanServer {
                 return false
             }
             try? stream.send(
-                (answer ?? .state(outcome, isWatching: scan.isWatching, obstacle: scan.obstacle)).encoded())
+                (answer
+                    ?? .state(
+                        outcome, isWatching: scan.isWatching, obstacle: scan.obstacle, overrun: scan.overrun))
+                    .encoded())
         }
         return isSaved
     }

@@ -9,6 +9,8 @@ import SystemIO
 final class ScanSession {
     /// The reason why a volume with many files isn't watched.
     private(set) var obstacle: CommandError?
+    /// The reason why a pause would be in vain now.
+    private(set) var overrun: CommandError?
     private var isWatching = false
     private var isSaved = false
     private var stream = FramedStream(descriptor: -1)
@@ -83,7 +85,7 @@ final class ScanSession {
             mapped: writers.mappedFiles(),
             open: isWatching ? OpenFiles.written(by: writers.processes()) : nil,
             deadline: deadline, isThorough: writers.launches.isEmpty)
-        guard case .state(let outcome, _, _) = try ask(.pass(pass)) else { throw ScanSession.ended }
+        guard case .state(let outcome, _, _, _) = try ask(.pass(pass)) else { throw ScanSession.ended }
         return outcome
     }
 
@@ -111,7 +113,11 @@ final class ScanSession {
             throw ScanSession.ended
         }
         if case .failure(let error) = answer { throw error }
-        if case .state(_, let watches, let reason) = answer { (isWatching, obstacle) = (watches, reason) }
+        if case .state(_, let isWatching, let obstacle, let overrun) = answer {
+            self.isWatching = isWatching
+            self.obstacle = obstacle
+            self.overrun = overrun
+        }
         return answer
     }
 }

@@ -14,7 +14,15 @@ final class ScannedContent {
     private let kept = UnsafeMutableRawPointer.allocate(byteCount: chunkBytes, alignment: 4_096)
     private var uncheckedBytes = 0
 
-    init(of index: PagedIndex) { self.index = index }
+    /// Makes the second file a clone of the first one.
+    private let makeClone: (Int32, Int32) -> Bool
+    /// Files as they were in the pause. They have no names, so no crash leaves one behind.
+    private var clones: [UInt64: (file: CopiedFile, size: Int)] = [:]
+
+    init(of index: PagedIndex, makeClone: @escaping (Int32, Int32) -> Bool) {
+        self.index = index
+        self.makeClone = makeClone
+    }
 
     deinit {
         live.deallocate()
@@ -94,6 +102,43 @@ final class ScannedContent {
             }
         }
         unhashed = [:]
+    }
+
+    // MARK: Clones
+
+    /// The ioctl FICLONE.
+    static func clone(_ source: Int32, to target: Int32) -> Bool { ioctl(target, 0x4004_9409, source) == 0 }
+
+    private func namelessFile() -> CopiedFile? {
+        let path = index.directory + "/clone"
+        defer { unlink(path) }
+        return try? CopiedFile(path, O_RDWR | O_CREAT | O_TRUNC)
+    }
+
+    /// The store's device, where its file system clones files.
+    lazy var cloningDevice: dev_t? = {
+        var status = stat()
+        guard let one = namelessFile(), let other = namelessFile() else { return nil }
+        defer { withExtendedLifetime((one, other)) {} }
+        return makeClone(one.descriptor, other.descriptor) && fstat(one.descriptor, &status) == 0
+            ? status.st_dev : nil
+    }()
+
+    /// Puts off `copy` until `copyClones`.
+    ///
+    /// - Returns: false where the file can't be cloned.
+    func clone(_ file: Int32, size: Int, for id: UInt64) -> Bool {
+        clones[id] = nil
+        guard let clone = namelessFile(), makeClone(file, clone.descriptor) else { return false }
+        clones[id] = (clone, size)
+        return true
+    }
+
+    func copyClones(_ step: () throws -> Void) throws {
+        for (id, clone) in clones {
+            try copy(clone.file.descriptor, size: clone.size, to: id, step)
+            clones[id] = nil
+        }
     }
 
     // MARK: Without copies

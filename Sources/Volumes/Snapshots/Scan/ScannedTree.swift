@@ -66,7 +66,7 @@ final class ScannedTree {
                     fromByteOffset: offset + 8, as: UInt64.self)
             }
         }
-        try index.forEach { id, named in
+        try index.forEachNode { id, named in
             settle(id, at: known[id])
             if named.node.type == S_IFDIR { _ = directory(id) }
             for name in named.names { directory(name.parent).children[name.name] = id }

@@ -40,6 +40,8 @@ final class SnapshotScan {
         var trustMilliseconds = 3_600_000
         /// The age from which a change time proves that a file is unchanged. A write that is under way has set it already.
         var settlingNanoseconds: UInt64 = 1_000_000_000
+        var pauseMilliseconds = ProgramPause.millisecondsMaximum
+        var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
     }
 
     private static let pathBytesMaximum = 3_500
@@ -61,6 +63,10 @@ final class SnapshotScan {
     /// Names that are to be visited, by their directory's node.
     var dirty: [UInt64: Set<[UInt8]>] = [:]
 
+    /// From the last pass outside of a pause.
+    private var forecast: PauseForecast
+    private var clonable: Set<UInt64> = []
+
     // The current pass.
     private var pass = Pass()
     private var number = 0
@@ -77,7 +83,8 @@ final class SnapshotScan {
         self.roots = roots
         self.settings = settings
         tree = ScannedTree(in: directory)
-        content = ScannedContent(of: tree.index)
+        content = ScannedContent(of: tree.index, makeClone: settings.makeClone)
+        forecast = PauseForecast(limit: settings.pauseMilliseconds)
     }
 
     /// Whether the next pass uses watches, and so needs to know the open files.
@@ -85,12 +92,17 @@ final class SnapshotScan {
         settings.keepsContent && obstacle == nil && tree.count >= settings.watchedNodesMinimum
     }
 
+    /// The reason why a pause would be in vain now.
+    var overrun: CommandError? { forecast.overrun(cloning: clonable) }
+
     /// - Returns: whether anything may have changed since the last pass.
     func run(_ pass: Pass) throws -> Bool {
         self.pass = pass
         (hasChanged, fresh, visits) = (false, [], 0)
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
         try tree.open()
+        try content.copyClones(step)
+        if pass.deadline == nil { forecast = PauseForecast(limit: settings.pauseMilliseconds) }
         do {
             if try !prepare() || !visitChanges() { try visitAll() }
         } catch let found as DirectoryWatch.Obstacle {
@@ -98,12 +110,14 @@ final class SnapshotScan {
             tree.watch = nil
             try visitAll()
         }
+        if pass.deadline == nil { clonable = forecast.slowFiles(on: content.cloningDevice) }
         return hasChanged
     }
 
     /// Hashes the blocks that have changed, and writes the index.
     func save() throws {
         pass.deadline = nil
+        try content.copyClones(step)
         try content.hashCopies(step)
         try tree.save()
     }
@@ -227,7 +241,7 @@ final class SnapshotScan {
                 guard count > 0 else { return try missed(name, in: parent) }
                 target = Array(target[..<count])
             }
-            try update(id, status, file, target: target) { try note(name, in: parent, is: id) }
+            try update(id, status, file, target: target, as: name, in: parent)
         }
         try note(name, in: parent, is: id)
         if type == S_IFDIR { try list(id, file, pathBytes: pathBytes) }
@@ -307,10 +321,9 @@ final class SnapshotScan {
         if isSettled(status.st_mtim) || isSettled(status.st_ctim) { tree.settle(id, at: node.modified) }
     }
 
-    /// - Parameter name: is called once the node is in the index, and before the pass can run out of time.
-    private func update(_ id: UInt64, _ status: stat, _ file: Int32, target: [UInt8], name: () throws -> Void)
-        throws
-    {
+    private func update(
+        _ id: UInt64, _ status: stat, _ file: Int32, target: [UInt8], as name: [UInt8], in parent: UInt64?
+    ) throws {
         hasChanged = true
         let isMapped = pass.mapped.contains(UInt64(status.st_ino))
         if isMapped, tree.stamps[id] != nil { tree.areStampsDue = true }
@@ -325,12 +338,20 @@ final class SnapshotScan {
             }
         }
         try tree.describe(id, as: node)
-        try name()
-        if node.isFile, settings.keepsContent { try content.copy(file, size: node.size, to: id, step) }
+        // The node gets its name before the pass can run out of time.
+        try note(name, in: parent, is: id)
+        let begin = monotonicMilliseconds()
+        if node.isFile, settings.keepsContent,
+            pass.deadline == nil || !clonable.contains(id) || !content.clone(file, size: node.size, for: id)
+        {
+            try content.copy(file, size: node.size, to: id, step)
+        }
         if isSettled(status.st_ctim), !isMapped {
             tree.settle(id, at: SnapshotScan.nanoseconds(status.st_ctim))
         } else {
             fresh.insert(id)
+            guard pass.deadline == nil else { return }
+            forecast.note(id, named: name, on: status.st_dev, took: monotonicMilliseconds() - begin)
         }
     }
 }

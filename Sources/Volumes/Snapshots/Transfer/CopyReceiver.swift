@@ -118,7 +118,7 @@ struct CopyReceiver {
             as PagedIndex.Damaged
         {
             do {
-                try old.forEach { _, _ in }
+                try old.forEachNode { _, _ in }
                 throw CommandError(damage)
             } catch is PagedIndex.Damaged {
                 // The copy can't be unpacked any more. Its files count as those of a first copy that broke off.
@@ -295,7 +295,7 @@ struct CopyReceiver {
         var files: Set<UInt64> = []
         var pages: Set<String> = []
         for index in indexes {
-            try index.forEach { id, named in if named.node.isFile { files.insert(id) } }
+            try index.forEachNode { id, named in if named.node.isFile { files.insert(id) } }
             let all = try index.references(notIn: empty)
             pages.formUnion((all.groups + all.pages).map(\.value.hex))
         }
