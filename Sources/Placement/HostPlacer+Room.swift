@@ -20,6 +20,8 @@ extension HostPlacer {
         if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
+        // A home that has lost a volume takes the slot, so that its gate holds it, names the choices and lets the lease go.
+        guard !spec.isGated(on: host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
                 $0.volumes.contains(volume) || !$0.details.copies(of: [volume]).isEmpty

@@ -43,10 +43,15 @@ package struct PlacedSpec: Hashable, Sendable {
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
 
-    /// Whether the host is its home, and has its volumes. No other host can run it then, so that one does whatever its duty is.
+    /// Whether the host is its home, and has its volumes or has had them. No other host can run it then, so that one does whatever
+    /// its duty is.
     func hasData(on host: HostStatus) -> Bool {
-        placement.home == host.host && !volumes.isDisjoint(with: host.volumes)
+        placement.home == host.host
+            && volumes.contains { host.volumes.contains($0) || host.details.lineages?[$0] != nil }
     }
+
+    /// Whether the host is its home, and examines its volumes before each start. Hosts of earlier releases don't.
+    func isGated(on host: HostStatus) -> Bool { placement.home == host.host && host.details.lineages != nil }
 
     /// Whether the workload is autoscaled.
     var isScaled: Bool { !isRemoved && placement.range != nil && placement.count != .number(0) }
