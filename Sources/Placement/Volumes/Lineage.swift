@@ -58,8 +58,10 @@ package struct Lineage: Hashable, Sendable {
 
     /// Whether this content is the other one, or has come from it by writes.
     package func descends(from other: Lineage) -> Bool {
-        id == other.id
-            && (point == other.point || history.values.contains { $0.points.contains(other.point) })
+        guard id == other.id else { return false }
+        // A snapshot's history may have later points: those of PostgreSQL's log, which goes on during a transfer.
+        return point == other.point
+            || other.point.isLower(than: point) && history.values.contains { $0.points.contains(other.point) }
     }
 
     package mutating func advance(toEpoch epoch: UInt64 = 0, nonce: UInt64) {
