@@ -26,6 +26,10 @@ package struct VolumeCopies {
         var epoch: UInt64?
         /// Nil for the volumes themselves.
         package var held: VolumeRecord?
+        /// Whether the volumes were made of a copy, and haven't been in use since. The move or takeover may have broken off.
+        var isAdopted = false
+        /// The ids of the volumes that pass their gate.
+        var ids: Set<UInt64> = []
     }
 
     package let all: [Copy]
@@ -48,7 +52,15 @@ package struct VolumeCopies {
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
             let epoch = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max()
-            return Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
+            var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
+            let records: [LineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
+            copy.isAdopted = records.contains { $0.chosenOver != nil }
+            copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
+            // An adoption ends its copy. While the host has one, that is newer, or the adoption has broken off between two volumes.
+            let isUnfinished: Bool = hostStatus.details.copies(of: volumes).contains { held in
+                held.lineages.values.contains { copy.ids.contains($0.id) }
+            }
+            return copy.isAdopted && isUnfinished ? nil : copy
         }
         let hostStatuses: [(HostStatus, Copy.Standing)] =
             hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
@@ -66,6 +78,16 @@ package struct VolumeCopies {
         }
         let highest = (live + held).compactMap(\.epoch).max() ?? 0
         func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
+            // The time of an adoption says nothing about the data, which is no newer than the volumes that it came from.
+            if copy.isAdopted,
+                let origin = live.first(where: {
+                    !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
+                        && $0.epoch ?? highest >= copy.epoch ?? 0
+                })
+            {
+                let time = min(copy.usedAt ?? 0, origin.usedAt ?? 0)
+                return (copy.epoch ?? origin.epoch ?? highest, time, .max - 1, 0)
+            }
             let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
             let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
             return (copy.epoch ?? highest, time, copy.held?.time ?? .max, copy.host == home ? 1 : 0)
@@ -81,7 +103,8 @@ package struct VolumeCopies {
     /// there is, or the newest of the copies that its file asks for.
     package func successor(of home: String, isCopied: Bool) -> Copy? {
         guard let copy = living(but: home) else { return nil }
-        let isNewest = all.first { $0.host != home || copy.held == nil || !isCopied } == copy
+        let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)
+        let isNewest = all.first { $0.host != home || !isAskedFor } == copy
         return isNewest ? copy : nil
     }
 
