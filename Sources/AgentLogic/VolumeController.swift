@@ -86,8 +86,11 @@ package struct VolumeController {
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
     /// The interval between the turns of two hosts that could write an order.
     private static let turnSeconds: UInt64 = 4
+    /// How long a new home leaves adopted volumes to their first start. A later order may still keep the service on its former
+    /// home, and volumes that had got the new epoch without running would then outrank its writes.
+    private static let firstStartDuration = MonotonicTime.Duration.seconds(8)
 
-    /// Since when each change of a home has been due.
+    /// Since when each change of a home, or first examination after one, has been due.
     private var dueSince: [VolumeJob: MonotonicTime] = [:]
     /// Whether a takeover may be near, which is worth more frequent decisions.
     package private(set) var isTakeoverPending = false
@@ -115,12 +118,18 @@ package struct VolumeController {
                 isTakeoverPending = true
             }
             if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
-                let kind = VolumeController.homeChange(of: group, view)
+                let kind = VolumeController.homeChange(of: group, among: groups, view)
             {
                 let job = VolumeJob(kind, group)
                 let since: MonotonicTime = before[job] ?? now
                 dueSince[job] = since
                 if now - since >= VolumeController.turn(for: kind, view) { jobs.append(job) }
+            }
+            if isHome, !isHeld, VolumeController.awaitsFirstStart(group, local) {
+                let job = VolumeJob(.examine, group)
+                let since: MonotonicTime = before[job] ?? now
+                dueSince[job] = since
+                if now - since < VolumeController.firstStartDuration { continue }
             }
             let kinds: [VolumeJob.Kind] =
                 isHome
@@ -133,7 +142,10 @@ package struct VolumeController {
 
     // MARK: Another home
 
-    private static func homeChange(of group: VolumeGroup, _ view: VolumeView) -> VolumeJob.Kind? {
+    private static func homeChange(of group: VolumeGroup, among groups: [VolumeGroup], _ view: VolumeView)
+        -> VolumeJob.Kind?
+    {
+        if let rest = groups.first(where: { hasLeft($0, group, view) }) { return .repair(home: rest.home) }
         guard group.takesOver else {
             return group.hostWithLaterData(among: view.hosts).map { .repair(home: $0) }
         }
@@ -141,6 +153,22 @@ package struct VolumeController {
         for case .stale(let home) in verdicts { return .repair(home: home) }
         guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped) else { return nil }
         return view.successor(of: group).map { .takeOver(by: $0.host) }
+    }
+
+    /// Whether other services have gone on elsewhere with the group's volumes. Each service has an order of its own, so a change
+    /// of the home may break off between two of them, or a stale order undo a part of it.
+    private static func hasLeft(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumeView) -> Bool {
+        guard rest.home != group.home, rest.epoch > group.epoch, view.isAlive(rest.home),
+            let there = view.status(of: rest.home), group.volumes.allSatisfy(there.volumes.contains),
+            let here = view.status(of: group.home), let lineages = here.details.lineages
+        else { return false }
+        // Earlier releases have made second volumes of one name, which stay apart until a person decides.
+        return group.volumes.contains { volume in
+            guard rest.volumes.contains(volume), let id = there.details.lineages?[volume]?.lineage?.id else {
+                return false
+            }
+            return lineages[volume]?.lineage?.id == id || !here.volumes.contains(volume)
+        }
     }
 
     /// How long a change has to be due before this host makes it.
@@ -157,6 +185,12 @@ package struct VolumeController {
     }
 
     // MARK: The home
+
+    private static func awaitsFirstStart(_ group: VolumeGroup, _ local: Local) -> Bool {
+        group.members.contains { member in
+            !member.isStopped && member.spec.volumes.contains { local.lineages[$0]?.chosenOver != nil }
+        }
+    }
 
     private static func jobs(atHomeOf group: VolumeGroup, _ view: VolumeView, _ local: Local, isHeld: Bool)
         -> [VolumeJob.Kind]
