@@ -1,0 +1,69 @@
+import AgentLogic
+import Placement
+import Testing
+
+extension VolumeRecord {
+    /// A copy of `shop/data` that has files.
+    static func copy(_ lineage: Lineage?, epoch: UInt64 = 1) -> VolumeRecord {
+        var record = VolumeRecord(volumes: ["shop/data"], epoch: epoch)
+        (record.source, record.bytes) = ("a", 1)
+        record.lineages["shop/data"] = lineage
+        return record
+    }
+}
+
+@Suite("The rules for overwriting and deleting data")
+struct CopyRulesTests {
+    private let held: Lineage = Lineage.begun().offered(to: "b")
+
+    @Test("only a descendant overwrites a copy")
+    func descendants() {
+        #expect(CopyRules.verdict(on: .copy(held.offered(to: "b")), over: .copy(held)) == .replace)
+        let sibling: Lineage = Lineage.begun().offered(to: "b", nonce: 2).offered(to: "b")
+        #expect(CopyRules.verdict(on: .copy(sibling), over: .copy(held)) == .setAside)
+        #expect(CopyRules.verdict(on: .copy(.begun(id: 8), epoch: 2), over: .copy(held)) == .setAside)
+    }
+
+    @Test("an offer of the copy's epoch is taken, and that of the epoch before is refused")
+    func epochs() {
+        let offer: VolumeRecord = .copy(held.offered(to: "b"), epoch: 4)
+        #expect(CopyRules.verdict(on: offer, over: .copy(held, epoch: 4)) == .replace)
+        #expect(CopyRules.verdict(on: offer, over: .copy(held, epoch: 5)) == .refuse)
+    }
+
+    @Test(
+        "a copy without a lineage is replaced by the old rule, and one with a lineage never by an offer without"
+    )
+    func earlierRelease() {
+        #expect(CopyRules.verdict(on: .copy(held), over: .copy(nil)) == .replace)
+        #expect(CopyRules.verdict(on: .copy(nil, epoch: 2), over: .copy(held)) == .refuse)
+    }
+
+    @Test("a single volume that has diverged sets the whole copy aside")
+    func severalVolumes() {
+        var (offer, copy) = (VolumeRecord.copy(held.offered(to: "b")), VolumeRecord.copy(held))
+        (offer.volumes, copy.volumes) = (["shop/data", "shop/logs"], ["shop/data", "shop/logs"])
+        offer.lineages["shop/logs"] = .begun(id: 8)
+        copy.lineages["shop/logs"] = .begun(id: 9)
+        #expect(CopyRules.verdict(on: offer, over: copy) == .setAside)
+    }
+
+    @Test("a copy keeps the point of a log that has overtaken its snapshot")
+    func log() {
+        let later: Lineage = held.offered(to: "b")
+        #expect(CopyRules.verdict(on: .copy(held), over: .copy(later)) == .replace)
+        #expect(CopyRules.lineages(after: ["v": held], over: ["v": later]) == ["v": later])
+        #expect(CopyRules.lineages(after: ["v": later], over: ["v": held]) == ["v": later])
+        let other: Lineage = .begun(id: 8)
+        #expect(CopyRules.lineages(after: ["v": other], over: ["v": later, "w": later]) == ["v": other])
+    }
+
+    @Test("data is deleted only where each of its volumes has a descendant")
+    func deletion() {
+        let later: Lineage = held.offered(to: "b")
+        #expect(CopyRules.mayDelete(["v": held], beside: ["v": held]))
+        #expect(CopyRules.mayDelete(["v": held], beside: ["v": later]))
+        #expect(!CopyRules.mayDelete(["v": later], beside: ["v": held]))
+        #expect(!CopyRules.mayDelete(["v": held, "w": held], beside: ["v": later]))
+    }
+}

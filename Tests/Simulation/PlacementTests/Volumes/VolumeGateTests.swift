@@ -1,0 +1,162 @@
+import AgentLogic
+import Placement
+import Testing
+
+@Suite("The gate before a volume's directory")
+struct VolumeGateTests {
+    private let lineage: Lineage = Lineage.begun().offered(to: "b").offered(to: "b")
+
+    /// The record of a volume that has been in use.
+    private var stored: LineageRecord {
+        var record = LineageRecord()
+        (record.lineage, record.marked) = (lineage, lineage.point)
+        (record.isMade, record.hadEntries) = (true, true)
+        return record
+    }
+
+    private func gate(_ marker: VolumeMarker?, isEmpty: Bool = false, beside others: [HostStatus] = [])
+        -> VolumeGate
+    {
+        var gate = VolumeGate(sighting: VolumeGate.Sighting(marker: marker, isEmpty: isEmpty))
+        gate.others = VolumeInstance.all(of: "shop/data", on: others, besides: "a")
+        return gate
+    }
+
+    private func holder(_ lineage: Lineage?) -> HostStatus {
+        var status = HostStatus(host: "b", begun: 1)
+        status.details.volumeRecords = [.copy(lineage, epoch: lineage?.point.epoch ?? 1)]
+        return status
+    }
+
+    private func home(_ lineage: Lineage) -> HostStatus {
+        var status = HostStatus(host: "c", begun: 1)
+        var record: LineageRecord = stored
+        record.lineage = lineage
+        (status.volumes, status.details.lineages) = (["shop/data"], ["shop/data": record])
+        return status
+    }
+
+    private func hold(_ gate: VolumeGate, _ record: LineageRecord?) -> LineageRecord.Hold? {
+        gate.examine(record, nonce: 99).hold
+    }
+
+    @Test("the directory with its marker passes, and its record stays as it is")
+    func passes() {
+        #expect(gate(lineage.marker, beside: [holder(lineage)]).examine(stored, nonce: 99) == stored)
+    }
+
+    @Test("a missing directory waits and names the holder, until it is there again")
+    func missing() {
+        var missing: VolumeGate = gate(nil, beside: [holder(lineage)])
+        missing.sighting = nil
+        let held: LineageRecord = missing.examine(stored, nonce: 99)
+        #expect(held.hold == LineageRecord.Hold(.missing, host: "b") && held.markerToWrite == nil)
+        #expect(gate(lineage.marker).examine(held, nonce: 99) == stored)
+    }
+
+    @Test("a directory without a marker, or with another id, waits")
+    func foreign() {
+        #expect(hold(gate(nil), stored)?.reason == .foreign)
+        #expect(hold(gate(VolumeMarker(id: 8, point: lineage.point)), stored)?.reason == .foreign)
+    }
+
+    @Test("a marker one point behind the record waits, and one ahead of it moves the record on")
+    func markers() {
+        var marker: VolumeMarker = lineage.marker
+        marker.point.number -= 1
+        #expect(hold(gate(marker), stored)?.reason == .older)
+        marker.point.number += 2
+        let record: LineageRecord = gate(marker).examine(stored, nonce: 99)
+        #expect(record.hold == nil && record.lineage?.point == marker.point)
+        marker = lineage.marker
+        marker.point.nonce += 1
+        #expect(hold(gate(marker), stored)?.reason == .older)
+    }
+
+    @Test(
+        "a new volume begins only where nothing shows an earlier one, and on the machine that its order names"
+    )
+    func withoutRecord() {
+        let fresh = VolumeGate(sighting: nil)
+        #expect(hold(fresh, nil) == nil && fresh.examine(nil, nonce: 99).lineage?.id == 99)
+        var (known, copied, other) = (fresh, fresh, fresh)
+        known.wasHere = true
+        copied.others = gate(nil, beside: [holder(lineage)]).others
+        other.isOtherMachine = true
+        for gate in [known, copied, other] { #expect(hold(gate, nil)?.reason == .missing) }
+    }
+
+    @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
+    func earlierRelease() {
+        let record: LineageRecord = gate(nil, beside: [holder(nil)]).examine(nil, nonce: 99)
+        #expect(record.hold == nil && record.markerToWrite?.id == 99)
+        #expect(
+            hold(gate(nil, isEmpty: true, beside: [holder(nil)]), nil)
+                == LineageRecord.Hold(.missing, host: "b"))
+    }
+
+    @Test("a directory whose record is lost gets the id of its marker back, if a copy has that")
+    func lostRecord() {
+        let record: LineageRecord = gate(lineage.marker, beside: [holder(lineage)]).examine(nil, nonce: 99)
+        #expect(record.hold == nil && record.lineage?.marker == lineage.marker)
+    }
+
+    @Test("an empty directory that had entries waits, unless its own program was seen to empty it")
+    func emptied() {
+        var empty: VolumeGate = gate(lineage.marker, isEmpty: true)
+        #expect(hold(empty, stored)?.reason == .emptied)
+        empty.isInUse = true
+        let spool: LineageRecord = gate(lineage.marker).examine(empty.examine(stored, nonce: 99), nonce: 99)
+        empty.isInUse = false
+        #expect(spool.isSpool && spool.hadEntries && hold(empty, spool) == nil)
+    }
+
+    @Test("an unknown point of another host holds the volume from the same number on, and not below it")
+    func behind() {
+        var other = Lineage(
+            id: lineage.id, point: VolumePoint(epoch: 1, number: lineage.point.number, nonce: 5))
+        #expect(
+            hold(gate(lineage.marker, beside: [holder(other)]), stored)
+                == LineageRecord.Hold(.behind, host: "b"))
+        #expect(
+            hold(gate(lineage.marker, beside: [home(other)]), stored)
+                == LineageRecord.Hold(.behind, host: "c"))
+        other.point.number -= 1
+        #expect(hold(gate(lineage.marker, beside: [holder(other)]), stored) == nil)
+    }
+
+    @Test("a copy with another id holds the volume from the same epoch on, and not below it")
+    func otherIdentity() {
+        #expect(hold(gate(lineage.marker, beside: [holder(.begun(id: 8))]), stored)?.reason == .foreign)
+        #expect(hold(gate(lineage.marker, beside: [holder(.begun(id: 8, epoch: 0))]), stored) == nil)
+    }
+
+    @Test("a program that proves to be behind runs on")
+    func runsOn() {
+        var running: VolumeGate = gate(lineage.marker, beside: [holder(lineage.offered(to: "b"))])
+        #expect(hold(running, stored)?.reason == .behind)
+        running.isInUse = true
+        #expect(hold(running, stored) == nil)
+    }
+
+    @Test(
+        "an accepted directory replaces the instances up to the epoch that the person saw, and no later one")
+    func accepted() {
+        var empty: VolumeGate = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
+        empty.epoch = 1
+        let accepted: LineageRecord = empty.accept(stored, over: 4, nonce: 50)
+        let record: LineageRecord = empty.examine(accepted, nonce: 99)
+        #expect(record.hold == nil && record.chosenOver == nil)
+        #expect(record.markerToWrite?.id == 50 && record.markerToWrite?.point.epoch == 5)
+        #expect(hold(gate(nil, beside: [holder(.begun(epoch: 5))]), accepted)?.reason == .foreign)
+    }
+
+    @Test("an adopted copy goes on with its id above the former home's epoch")
+    func adopted() {
+        var adopted: VolumeGate = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
+        adopted.epoch = 2
+        let record = adopted.examine(LineageRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
+        #expect(record.hold == nil && record.lineage?.point.epoch == 2)
+        #expect(record.lineage?.descends(from: lineage) == true)
+    }
+}
