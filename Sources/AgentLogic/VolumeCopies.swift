@@ -56,7 +56,11 @@ package struct VolumeCopies {
             let records: [LineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
             copy.isAdopted = records.contains { $0.chosenOver != nil }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
-            return copy
+            // An adoption ends its copy. While the host has one, that is newer, or the adoption has broken off between two volumes.
+            let isUnfinished: Bool = hostStatus.details.copies(of: volumes).contains { held in
+                held.lineages.values.contains { copy.ids.contains($0.id) }
+            }
+            return copy.isAdopted && isUnfinished ? nil : copy
         }
         let hostStatuses: [(HostStatus, Copy.Standing)] =
             hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }

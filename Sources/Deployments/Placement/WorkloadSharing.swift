@@ -130,7 +130,7 @@ package struct WorkloadSharing {
             var adopted = try part.spec(continuing: part.spec.workload == spec.workload ? spec : nil).salted()
             if ExclusiveHome.isNeeded(by: adopted) {
                 adopted.placement.isExclusive = true
-                adopted.placement.home = host
+                ExclusiveHome.setHome(of: &adopted, to: host, try domain.all())
                 BindOrigins.complete(&adopted)
             }
             return (adopted.workload, .run(adopted, isStopped: isStopped, turn: turn))

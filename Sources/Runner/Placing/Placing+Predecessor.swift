@@ -13,8 +13,9 @@ extension Placing {
     }
 
     /// Keeps a service from beginning with an empty volume here, where its order means the former machine by this name.
+    /// The `VolumeGate` does that for an order that names its machine, as those of 0.2.0 don't.
     func obstacle(ofInherited spec: WorkloadSpec) -> String? {
-        guard spec.placement.home == host,
+        guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !facts.volumes.contains($0) }),
             let order = order(of: spec.workload), isBeforeJoining(order.issuedAt)
         else { return nil }

@@ -113,6 +113,7 @@ struct BindTests {
             let fresh = try await site.apply(project, on: a)
             #expect(fresh.contains("it has no copy, and p/db begins with what is there"), "\(fresh)")
             #expect(try await site.inside("db", "busybox ls -A /db", from: a) == "")
+            await a.stopHard()
         }
     }
 }

@@ -83,7 +83,7 @@ struct RemovedHostTests {
             #expect(try await b.does(["apply", try b.sleeper("new", "hosts: [c]")]).hasSuffix("runs on c\n"))
             // The name doesn't bring the data of a service without copies.
             try await eventually("the missing data to be told") {
-                try await b.mesh("ps").output.contains("default/lone was on an earlier machine of this name")
+                try await b.mesh("ps").output.contains("default/lone on c is missing")
             }
             #expect(!FileManager.default.fileExists(atPath: hosts[3].mesh.state + "/volumes/default/lone"))
             for host in hosts { await host.stopHard() }
