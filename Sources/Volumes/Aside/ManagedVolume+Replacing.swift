@@ -30,8 +30,9 @@ extension ManagedVolume {
                 record.marked = marker.point
             }
             try setAside(paths)
-            try move(source, to: directory, paths)
+            // The record comes first, since it tells the other hosts that an adoption is unfinished.
             try records.write(record, of: title)
+            try move(source, to: directory, paths)
         }
     }
 
