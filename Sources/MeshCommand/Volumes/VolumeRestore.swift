@@ -68,15 +68,14 @@ struct VolumeRestore: Command {
             throw CommandError("\"\(volume)\" is no volume's name", fix: "write NAMESPACE/NAME", exitCode: 64)
         }
         let volume = ManagedVolume(self.volume, in: paths)
-        let living = try VolumeRecovery.living(volume.title, paths)
-        if let (group, hosts) = living, file == nil, !backup {
+        if file == nil, !backup, let (group, hosts) = try VolumeRecovery.living(volume.title, paths) {
             let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
             return answer(
                 group.volumes.map { ManagedVolume($0, in: paths) },
                 "is as it was on \(record.source) \(record.age) ago, and \(host) is its home")
         }
         try volume.refuseRunning(options.directories.value)
-        if let (group, hosts) = living { try VolumeRecovery.refuseRunning(group, hosts) }
+
         var answer: CommandOutput
         var lines: [String] = []
         if backup {
@@ -117,6 +116,7 @@ struct VolumeRestore: Command {
         guard FileStatus(file) != nil else {
             throw CommandError("\(file) can't be read: \(errorText(errno))", fix: "check its name")
         }
+        try VolumeRecovery.refuseRunning(volume.title, paths)
         try volume.refuseMounted()
         if volume.linkTarget != nil, !volume.isUsersDirectory {
             throw CommandError(

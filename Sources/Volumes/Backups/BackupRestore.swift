@@ -23,6 +23,7 @@ package enum BackupRestore {
             $0[0] == 0 ? nil : BackupKey(text: String(cString: $0))
         }
         let restic = try restic(of: volume, repository, typed, paths)
+        try VolumeRecovery.refuseRunning(volume.title, paths)
         try restic.chooseKeyFile()
         guard let backup = try restic.newest(of: volume.title) else {
             throw CommandError(

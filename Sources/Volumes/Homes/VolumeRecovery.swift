@@ -42,7 +42,8 @@ package enum VolumeRecovery {
     }
 
     /// Other content must not replace a volume under its programs.
-    package static func refuseRunning(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
+    package static func refuseRunning(_ volume: String, _ paths: MeshPaths) throws {
+        guard let (group, hosts) = try living(volume, paths) else { return }
         guard !group.members.allSatisfy(\.isStopped),
             try HeldVolume(among: group.volumes, home: group.home, hosts) == nil
         else { return }
@@ -57,7 +58,7 @@ package enum VolumeRecovery {
     package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
-        try refuseRunning(group, hosts)
+        try refuseRunning(group.volumes[0], hosts.runner.paths)
         guard mayOperate(group, hosts) else {
             throw CommandError(
                 "this host has no operator's key for \(group.title)",
