@@ -212,7 +212,6 @@ package struct PlacementWorld {
             // A host's counter restarts with the host; the start time in its status tells the runs apart.
             let isBack = hosts[index].placer.hear(
                 hosts[other].name, beat: beat &+ hosts[other].placer.hostStatus.begun << 32,
-                of: hosts[other].placer.hostStatus.begun,
                 hosts[other].placer.usages, at: now)
             if isBack { schedule(index, at: now) }
         case .hostStatus(let other, let index):
