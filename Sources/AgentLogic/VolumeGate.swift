@@ -100,6 +100,9 @@ package struct VolumeGate {
                 if !lineage.point.isLower(than: own.point) { return .init(.behind, host: other.host) }
             } else if other.isCopy ? lineage.point.epoch >= own.point.epoch : other.isSuccessor(of: own) {
                 return .init(.foreign, host: other.host)
+            } else if other.isChosen, own.point.isLower(than: lineage.point) {
+                // A copy that a person has restored has a new id, and keeps its point.
+                return .init(.behind, host: other.host)
             }
         }
         return nil

@@ -131,6 +131,18 @@ struct VolumeGateTests {
         #expect(hold(gate(lineage.marker, beside: [holder(.begun(id: 8, epoch: 0))]), stored) == nil)
     }
 
+    @Test("a copy that a person has restored elsewhere holds the volume only if its point is later")
+    func restoredElsewhere() {
+        func restored(_ point: VolumePoint) -> HostStatus {
+            var status: HostStatus = home(Lineage(id: 8, point: point))
+            status.details.lineages?["shop/data"]?.chosenOver = 1
+            return status
+        }
+        let later: VolumePoint = lineage.offered(to: "c").point
+        #expect(hold(gate(lineage.marker, beside: [restored(lineage.point)]), stored) == nil)
+        #expect(hold(gate(lineage.marker, beside: [restored(later)]), stored)?.reason == .behind)
+    }
+
     @Test("a program that proves to be behind runs on")
     func runsOn() {
         var running: VolumeGate = gate(lineage.marker, beside: [holder(lineage.offered(to: "b"))])
