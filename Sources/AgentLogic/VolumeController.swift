@@ -167,7 +167,8 @@ package struct VolumeController {
             guard rest.volumes.contains(volume), let id = there.details.lineages?[volume]?.lineage?.id else {
                 return false
             }
-            return lineages[volume]?.lineage?.id == id || !here.volumes.contains(volume)
+            guard let own = lineages[volume]?.lineage else { return here.details.record(of: volume) == nil }
+            return own.id == id || lineages[volume]?.hold?.reason == .missing
         }
     }
 

@@ -81,6 +81,22 @@ package struct VolumeView {
         }
     }
 
+    /// Whether an order of a later epoch has given one of this host's volumes another home. The order of a service that shares the
+    /// volume may be stale, and its program mustn't start before the repair.
+    package func isHandedOver(_ volumes: [String], after epoch: UInt64) -> Bool {
+        func id(of volume: String, on host: String) -> UInt64? {
+            status(of: host)?.details.lineages?[volume]?.lineage?.id
+        }
+        for work in list.works where work.home != list.host && work.placement.data.epoch > epoch {
+            for volume in work.volumes where volumes.contains(volume) {
+                if let own = id(of: volume, on: list.host), own == id(of: volume, on: work.home) {
+                    return true
+                }
+            }
+        }
+        return false
+    }
+
     /// The hosts whose copies the home no longer renews. A recent copy may be the beginning of a move, and stays for now.
     package func surplus(of group: VolumeGroup, besides served: [String]) -> [String] {
         let limit = UInt64(max(0, now - 600)) * 1_000
