@@ -77,7 +77,7 @@ extension DomainWorld {
     }
 
     /// - Parameter sent: the former home's writes at its last pass.
-    func checkMove(of sent: DataDisk.Content, from former: String, to new: String) {
+    func checkMove(of volumes: [String], sent: DataDisk.Content, from former: String, to new: String) {
         // A fault of either disk during the move is no loss by the move.
         guard let source = host(former), let target = host(new),
             [former, new].allSatisfy({ time - (ledger.damagedAt[$0] ?? -10) > 2 })

@@ -151,7 +151,10 @@ extension DomainWorld {
         else {
             guard var record = host.data.copies(of: [volume]).first else { throw DomainFailure.refused }
             // A new id tells a person's choice from an adoption that has broken off.
-            record.lineages = [:]
+            for volume in record.volumes {
+                guard let point = record.lineages[volume]?.point else { continue }
+                record.lineages[volume] = Lineage(id: random.next(), point: point)
+            }
             try adopt(record, only: record.volumes, on: host)
             let epoch: UInt64 = host.system.lineages[volume]?.chosenOver ?? 0
             return note(.directory, of: record.volumes, on: host, epoch: epoch + 1, by: host)

@@ -52,7 +52,8 @@ extension DomainWorld {
                 }
             }
         }
-        return try passes([spec], on: host, among: others, prepares: true)
+        guard try passes([spec], on: host, among: others, prepares: true) else { return false }
+        return !view(of: host).isHandedOver(spec.volumes, after: spec.placement.data.epoch)
     }
 
     /// As `VolumeExaminer.noteUse`.
@@ -177,8 +178,9 @@ extension DomainWorld {
             (record.marked, record.hadEntries) = (directory.marker?.point, !writes.isEmpty)
         }
         try setAside(volume, on: host)
-        try changeData(of: host) { $0.directories[volume] = directory }
+        // A directory without its record would count as a volume that somebody has filled by hand.
         try store(record, of: volume, on: host)
+        try changeData(of: host) { $0.directories[volume] = directory }
     }
 
     /// As `ManagedVolume.setAside`.

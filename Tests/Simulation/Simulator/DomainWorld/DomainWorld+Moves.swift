@@ -159,7 +159,7 @@ extension DomainWorld {
     private func finish(_ move: RunningMove) throws {
         guard try current(move).members.allSatisfy(\.isStopped) else { throw DomainFailure.refused }
         try rehome(move.group, on: move.target, from: move.host, by: nil)
-        checkMove(of: move.content, from: move.group.home, to: move.target)
+        checkMove(of: move.group.volumes, sent: move.content, from: move.group.home, to: move.target)
         outcome.counts[.move, default: 0] += 1
         move.isOver = true
         move.end(true)
