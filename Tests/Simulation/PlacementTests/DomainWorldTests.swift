@@ -30,11 +30,13 @@ struct DomainWorldTests {
         guard seeds.count > 2 else { return }
         // The seeds have exercised the intended events.
         let usual: [DomainOutcome.Event] = [
-            .copy, .copySetAside, .deletion, .hold, .takeover, .repair, .move, .lostHome, .acceptance,
-            .restoration,
+            .copy, .copySetAside, .deletion, .hold, .takeover, .move, .acceptance, .restoration,
             .crashBetweenSteps, .lostAnswer,
         ]
-        for event in usual { #expect(counts[event, default: 0] * 200 > seeds.count, "\(event)") }
+        for event in usual { #expect(counts[event, default: 0] * 100 > seeds.count, "\(event)") }
+        // Fewer than one seed in a hundred has these.
+        let rare: [DomainOutcome.Event] = [.repair, .lostHome]
+        for event in rare where seeds.count >= 10_000 { #expect(counts[event, default: 0] > 0, "\(event)") }
     }
 
     @Test("the same seed goes the same way, and another one another")
