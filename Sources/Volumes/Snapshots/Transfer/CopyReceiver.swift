@@ -105,13 +105,14 @@ struct CopyReceiver {
     {
         var old = try index(indexFile)
         defer {
-            if FileStatus(nextFile) == nil { unlink(journalFile) }
             // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
                 (try? DiskSpace.need(1, at: store.directory)) == nil
             {
                 try? sweep(keeping: [index(indexFile)])
             }
+            // The journal goes last, since its room would hide that the disk is full.
+            if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
         let wanted: [WantedFile]
         do { wanted = try plan(new, since: old, isDraft: isDraft, link) } catch let damage
