@@ -39,8 +39,10 @@ final class RequestRouter {
         self.volumes = volumes
         switch request {
         case .offer(let record, let digest, let processor): try volumes.take(record, digest, processor)
-        case .renew(let volume, let host, let isLast):
-            return try volumes.renew(volumes.operated(volume), host, isLast)
+        case .renew(let volume, let host, let isLast, let wantsNotices):
+            return try TransferProgress.report(to: link, if: wantsNotices) {
+                try volumes.renew(volumes.operated(volume), host, isLast)
+            }
         case .prepare(let volume): try volumes.prepare(volumes.operated(volume))
         case .adopt(let volume, let time, let isLoss):
             try volumes.adopt(volumes.operated(volume), time, isLoss)
@@ -52,7 +54,8 @@ final class RequestRouter {
         case .repository(let volume, let id):
             try HeldRepository.serve(volume, keyID: id, over: link, volumes.hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .query, .bytes, .done, .more, .morePages, .root, .pages, .blocks, .renewed, .refused:
+        case .query, .bytes, .done, .more, .morePages, .root, .pages, .expecting, .notice, .blocks, .renewed,
+            .refused:
             throw HostMessage.unexpected
         }
         return .done

@@ -9,7 +9,8 @@ package enum HostMessage: Equatable {
     /// `blocks` ask for its parts, and each of them is a message of its own. With 0.2.0 the whole index takes the root's place.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
     /// To a home: renew the copies, or that on one host alone. `isLast`: the service has stopped, and moves there.
-    case renew(volume: String, to: String, isLast: Bool)
+    /// `wantsNotices`: any number of `notice` may precede the answer.
+    case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false)
     /// To a future home: get what the service needs besides its data.
     case prepare(volume: String)
     /// To a future home: the copy of this moment, or a later one, becomes the volume. `isLoss`: the home is lost.
@@ -36,6 +37,10 @@ package enum HostMessage: Equatable {
     case root([UInt8], isDraft: Bool)
     /// The hashes of pages of an index.
     case pages([[UInt8]])
+    /// The size of all blocks that the holder is about to ask for.
+    case expecting(bytes: UInt64)
+    /// Lines about the progress of a request.
+    case notice(String)
     /// For each file that has some: its node, then the numbers of its blocks.
     case blocks([[UInt64]])
     /// These hosts have the snapshot of this moment.
@@ -51,8 +56,9 @@ package enum HostMessage: Equatable {
             switch self {
             case .offer(let record, let digest, let processor):
                 [.unsigned(1), record.item, .bytes(digest), .text(processor)]
-            case .renew(let volume, let host, let isLast):
+            case .renew(let volume, let host, let isLast, let wantsNotices):
                 [.unsigned(2), .text(volume), .text(host), .bool(isLast)]
+                    + (wantsNotices ? [CBOR.bool(true)] : [])
             case .prepare(let volume): [.unsigned(3), .text(volume)]
             case .adopt(let volume, let time, let isLoss):
                 [.unsigned(4), .text(volume), .unsigned(time), .bool(isLoss)]
@@ -69,6 +75,8 @@ package enum HostMessage: Equatable {
             case .more: [.unsigned(21)]
             case .morePages: [.unsigned(21), .bool(true)]
             case .root(let bytes, let isDraft): [.unsigned(130), .bytes(bytes), .bool(isDraft)]
+            case .expecting(let bytes): [.unsigned(132), .unsigned(bytes)]
+            case .notice(let text): [.unsigned(133), .text(text)]
             case .pages(let hashes): [.unsigned(131), .byteStrings(hashes)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
             case .renewed(let hosts, let time, let pause):
@@ -85,7 +93,10 @@ package enum HostMessage: Equatable {
         case 1:
             self = try .offer(
                 VolumeRecord(fields.item(0)), digest: fields.bytes(1), processor: fields.text(2))
-        case 2: self = try .renew(volume: fields.text(0), to: fields.text(1), isLast: fields.bool(2))
+        case 2:
+            self = try .renew(
+                volume: fields.text(0), to: fields.text(1), isLast: fields.bool(2),
+                wantsNotices: fields.isTrue(3))
         case 3: self = try .prepare(volume: fields.text(0))
         case 4: self = try .adopt(volume: fields.text(0), time: fields.unsigned(1), isLoss: fields.isTrue(2))
         case 80: self = try .hold(volume: fields.text(0), orders: fields.array(1).compactMap(\.asBytes))
@@ -100,6 +111,8 @@ package enum HostMessage: Equatable {
         case 21: self = fields.isTrue(0) ? .morePages : .more
         case 130: self = try .root(fields.bytes(0), isDraft: fields.bool(1))
         case 131: self = try .pages(fields.byteStrings(0, bytes: 64))
+        case 132: self = try .expecting(bytes: fields.unsigned(0))
+        case 133: self = try .notice(fields.text(0))
         case 22: self = try .blocks(fields.array(0).map(HostMessage.numbers))
         case 23:
             self = try .renewed(

@@ -1,6 +1,7 @@
 import ArgumentParser
 import HostClient
 import HostSupport
+import Volumes
 
 struct VolumeCopy: Command {
     static let configuration = CommandConfiguration(
@@ -27,8 +28,7 @@ struct VolumeCopy: Command {
         }
         let link = try CommandError.at(group.home) { try HostLink(to: group.home, options.directories.paths) }
         guard
-            case .renewed(let holders, _, let pause) = try link.ask(
-                .renew(volume: group.volumes[0], to: "", isLast: false))
+            case .renewed(let holders, _, let pause) = try link.renew(group.volumes[0], to: "", isLast: false)
         else { throw HostMessage.unexpected }
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }), "hosts": .list(holders.map { .text($0) }),

@@ -72,7 +72,7 @@ package struct GroupMove {
 
     private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
-            let answer = try source.ask(.renew(volume: group.volumes[0], to: host, isLast: isLast))
+            let answer = try source.renew(group.volumes[0], to: host, isLast: isLast)
             guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
             return time
         } catch {

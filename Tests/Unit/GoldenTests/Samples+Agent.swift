@@ -37,7 +37,10 @@ extension Samples {
                 attributes: [.init(name: Array("user.a".utf8), value: [8])])
         }
         try add("snapshot-index", indexes)
-        let transfers: [HostMessage] = [.morePages, .root([1], isDraft: true), .pages([[1], [2]])]
+        let transfers: [HostMessage] = [
+            .morePages, .root([1], isDraft: true), .pages([[1], [2]]), .expecting(bytes: 1), .notice("a"),
+            .renew(volume: "data", to: "b", isLast: true, wantsNotices: true),
+        ]
         try add("snapshot-transfer", transfers)
         let file = NamedNode(node: indexes[1].nodes[2] ?? .init(), names: [.init(parent: 1, name: [102])])
         try add("index-node", [file], write: { $0.parts(2)[0] }, read: { try NamedNode(parts: [$0]) })

@@ -13,6 +13,7 @@ final class CopyScene {
 
     /// An end of a link within this process. It counts and spoils the blocks that it receives.
     final class Link: SnapshotLink {
+        let otherHost = "b"
         let stream: FramedStream
         var blocksMaximum = Int.max
         var isDamaging = false

@@ -110,6 +110,17 @@ struct HeldCopyTests {
         #expect(FileBytes.names(in: scene.copy + "/files").count == 1_998)
     }
 
+    @Test("progress is told after two seconds, then more rarely, and at least each minute")
+    func progress() {
+        var progress = TransferProgress(to: "b", at: 0)
+        #expect(progress.add(1, at: 1_999) == nil)
+        #expect(progress.add(2, at: 2_000) == "mesh: \(Amount.bytes(3)) sent to b\n")
+        progress.expected = 9
+        #expect(progress.add(1, at: 100_000) == "mesh: \(Amount.bytes(4)) of \(Amount.bytes(9)) sent to b\n")
+        let told = [119_999, 120_000, 1_000_000, 1_059_999, 1_060_000].map { progress.add(0, at: $0) != nil }
+        #expect(told == [false, true, true, false, true])
+    }
+
     @Test("a copy with a damaged page is mended without its blocks being sent again")
     func damagedPage() throws {
         let scene = try CopyScene()

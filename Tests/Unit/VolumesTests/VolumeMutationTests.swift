@@ -96,7 +96,7 @@ import Testing
             .offer(VolumeRecord(volumes: ["shop/data"], epoch: 1), digest: [1], processor: "x86_64"),
             .renew(volume: "shop/data", to: "b", isLast: true), .adopt(volume: "shop/data", time: 7),
             .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]), .morePages, .pages([[1]]),
-            .root([1], isDraft: true),
+            .root([1], isDraft: true), .expecting(bytes: 1), .notice("line"),
             .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
         ]
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])

@@ -21,6 +21,7 @@ struct CopyReceiver {
     private struct WantedFile {
         let id: UInt64
         let blocks: [Int]
+        let bytes: Int
         let isNew: Bool
     }
 
@@ -133,6 +134,9 @@ struct CopyReceiver {
         let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         let asked = wanted.filter { !$0.blocks.isEmpty }
+        if isPaged {
+            try link.send(HostMessage.expecting(bytes: UInt64(asked.reduce(0) { $0 + $1.bytes })).encoded())
+        }
         // 0.2.0 answers exactly one request.
         let step = isPaged ? CopyReceiver.requestMaximum : max(1, asked.count)
         for start in stride(from: 0, to: max(asked.count, isPaged ? 0 : 1), by: step) {
@@ -175,9 +179,12 @@ struct CopyReceiver {
                 return
             }
             let blocks = node.changedBlocks(since: isNew ? try resume(id, node) : former)
-            if isNew || !blocks.isEmpty { wanted.append(WantedFile(id: id, blocks: blocks, isNew: isNew)) }
+            let size = blocks.reduce(0) { $0 + node.length(of: $1) }
+            if isNew || !blocks.isEmpty {
+                wanted.append(WantedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
+            }
             // A journal's block may need room once more in its file.
-            bytes += min(blocks.count * SnapshotIndex.blockBytes, node.size) * (isNew ? 1 : 2)
+            bytes += size * (isNew ? 1 : 2)
         }
         try DiskSpace.need(bytes + 1, at: store.directory)
         return wanted

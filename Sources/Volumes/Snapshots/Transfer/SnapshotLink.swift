@@ -2,6 +2,8 @@ import HostClient
 
 /// The part of a `HostLink` that the transfer of a snapshot uses.
 protocol SnapshotLink {
+    var otherHost: String { get }
+
     func send(_ message: [UInt8]) throws
     func receive(atMost limit: Int) throws -> [UInt8]
     /// Throws the other side's refusal.
@@ -12,4 +14,6 @@ extension SnapshotLink {
     func answer() throws -> HostMessage { try answer(within: HostLink.workSeconds) }
 }
 
-extension HostLink: SnapshotLink {}
+extension HostLink: SnapshotLink {
+    var otherHost: String { peer.host }
+}

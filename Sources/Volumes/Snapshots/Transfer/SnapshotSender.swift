@@ -45,10 +45,20 @@ struct SnapshotSender {
         case .more: try link.send(try index.whole().encoded())
         default: throw HostMessage.unexpected
         }
+        var progress = TransferProgress(to: link.otherHost, at: monotonicMilliseconds())
         while true {
             switch try link.answer() {
             case .pages(let hashes): for hash in hashes { try link.send(try index.bytes(of: hash)) }
-            case .blocks(let files): for numbers in files { try send(blocks: numbers, over: link) }
+            case .expecting(let bytes): progress.expected = Int(clamping: bytes)
+            case .blocks(let files):
+                for numbers in files {
+                    try read(blocks: numbers) { block in
+                        try link.send(block)
+                        if let line = progress.add(block.count, at: monotonicMilliseconds()) {
+                            Notices.send(line)
+                        }
+                    }
+                }
             case .done:
                 // The holder's refusal of the draft follows.
                 if isDraft { _ = try? link.answer() }
@@ -59,7 +69,7 @@ struct SnapshotSender {
     }
 
     /// - Parameter numbers: a file's node, then some of its blocks.
-    private func send(blocks numbers: [UInt64], over link: some SnapshotLink) throws {
+    private func read(blocks numbers: [UInt64], _ body: ([UInt8]) throws -> Void) throws {
         guard numbers.count > 1 else { return }
         guard let node = try index.node(numbers[0])?.node, node.isFile,
             numbers.dropFirst().allSatisfy({ $0 < node.blocks })
@@ -68,14 +78,14 @@ struct SnapshotSender {
         if let readLive {
             for start in stride(from: 0, to: blocks.count, by: 64) {
                 for content in try readLive(Array(blocks[start...].prefix(64)), numbers[0]) {
-                    try link.send(content)
+                    try body(content)
                 }
             }
             return
         }
         let file = try CopiedFile(SnapshotStore.file(numbers[0], in: index.directory), O_RDONLY)
         for block in blocks {
-            try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
+            try body(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
         }
     }
 }

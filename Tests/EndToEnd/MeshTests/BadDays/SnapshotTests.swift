@@ -45,10 +45,13 @@ struct SnapshotTests {
         }
     }
 
-    private func volume(_ words: String..., on host: Host) async throws {
+    /// - Returns: the command's notices.
+    @discardableResult
+    private func volume(_ words: String..., on host: Host) async throws -> String {
         let outcome = try await host.start(["mesh", "volume"] + words, as: "volume").outcome(
             within: Self.slow)
         try #require(outcome.isSuccess, "\(words): \(outcome)")
+        return outcome.error
     }
 
     private func awaitCopy(on holder: Host, seenBy home: Host) async throws {
@@ -113,17 +116,17 @@ struct SnapshotTests {
         }
     }
 
-    @Test("a running service moves from a full disk with its last writes, and the room is given back")
+    @Test("a running service moves from a full disk with its last writes, and shows its progress")
     func fullDisk() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]
             let b = hosts[1]
             let disk = a.mesh.state + "/volumes"
             try await a.succeed(["mkdir", "-p", "-m", "700", a.mesh.state, disk])
-            try await a.succeed(["mount", "-t", "tmpfs", "-o", "size=16m,mode=700", "mesh-test", disk])
+            try await a.succeed(["mount", "-t", "tmpfs", "-o", "size=64m,mode=700", "mesh-test", disk])
             defer { umount2(disk, Int32(MNT_DETACH)) }
             let program =
-                "cd /data; [ -e large ] || busybox head -c 10000000 /dev/urandom >large; echo start >>rows; "
+                "cd /data; [ -e large ] || busybox head -c 40000000 /dev/urandom >large; echo start >>rows; "
                 + "trap 'echo last >>rows; exit 0' TERM; busybox sleep infinity & wait"
             try await start(program, copies: 1, on: hosts)
             let large = try #require(FileManager.default.contents(atPath: disk + "/p/data/large"))
@@ -131,8 +134,14 @@ struct SnapshotTests {
                 try FileManager.default.contentsOfDirectory(atPath: disk).contains(".records")
             }
             try await a.succeed(["sh", "-c", "! cat /dev/zero >\(disk)/.filler"])
+            // At this rate the part of the file that no buffer takes needs long enough for a line of progress.
+            try await a.succeed([
+                "tc", "-n", a.network, "qdisc", "replace", "dev", "eth0", "root", "tbf", "burst", "256k",
+                "latency", "50ms", "rate", "50mbit",
+            ])
 
-            try await volume("move", "p/data", "b", on: a)
+            let notices = try await volume("move", "p/data", "b", on: a)
+            #expect(notices.contains(" of 40 MB") && notices.contains(" sent to b\n"), "\(notices)")
             try await eventually("the start on b") { text("rows", on: b) == "start\nlast\nstart\n" }
             #expect(FileManager.default.contents(atPath: b.mesh.state + "/volumes/p/data/large") == large)
             try await eventually("the volume to leave a") { text("rows", on: a) == nil }
