@@ -100,7 +100,7 @@ struct VolumeRestore: Command {
                 exitCode: 64)
         }
         // A new id tells a person's choice from a takeover that broke off.
-        record.lineages = [:]
+        record.lineages = record.lineages.mapValues { Lineage(id: .random(in: 0 ... .max), point: $0.point) }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
         return answer(
             record.volumes.map { ManagedVolume($0, in: paths) },

@@ -69,7 +69,10 @@ package struct VolumeExaminer {
         if isFirst, !isAlone, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
             hosts = HostInventory.refreshing(hosts, holders: holders, own: own, paths)
         }
-        return examine(among: hosts, epoch: epoch, prepares: true).isEmpty
+        guard examine(among: hosts, epoch: epoch, prepares: true).isEmpty else { return false }
+        // Each service of a group has its own order, and a stale one must not start beside those that have moved.
+        return isAlone
+            || (try? DomainHosts.ofVolumes(paths)?.volumeView())?.isHandedOver(volumes, after: epoch) != true
     }
 
     /// The order may name another home by now, so no epoch is taken from it.

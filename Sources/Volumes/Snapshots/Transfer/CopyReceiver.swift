@@ -22,6 +22,7 @@ struct CopyReceiver {
     private struct WantedFile {
         let id: UInt64
         let blocks: [Int]
+        let bytes: Int
         let isNew: Bool
     }
 
@@ -106,13 +107,14 @@ struct CopyReceiver {
     {
         var old = try index(indexFile)
         defer {
-            if FileStatus(nextFile) == nil { unlink(journalFile) }
             // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
                 (try? DiskSpace.need(1, at: store.directory)) == nil
             {
                 try? sweep(keeping: [index(indexFile)])
             }
+            // The journal goes last, since its room would hide that the disk is full.
+            if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
         let wanted: [WantedFile]
         do { wanted = try plan(new, since: old, isDraft: isDraft, link) } catch let damage
@@ -133,6 +135,9 @@ struct CopyReceiver {
         let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         let asked = wanted.filter { !$0.blocks.isEmpty }
+        if isPaged {
+            try link.send(HostMessage.expecting(bytes: UInt64(asked.reduce(0) { $0 + $1.bytes })).encoded())
+        }
         // 0.2.0 answers exactly one request.
         let step = isPaged ? CopyReceiver.requestMaximum : max(1, asked.count)
         for start in stride(from: 0, to: max(asked.count, isPaged ? 0 : 1), by: step) {
@@ -175,9 +180,12 @@ struct CopyReceiver {
                 return
             }
             let blocks = node.changedBlocks(since: isNew ? try resume(id, node) : former)
-            if isNew || !blocks.isEmpty { wanted.append(WantedFile(id: id, blocks: blocks, isNew: isNew)) }
+            let size = blocks.reduce(0) { $0 + node.length(of: $1) }
+            if isNew || !blocks.isEmpty {
+                wanted.append(WantedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
+            }
             // A journal's block may need room once more in its file.
-            bytes += min(blocks.count * SnapshotIndex.blockBytes, node.size) * (isNew ? 1 : 2)
+            bytes += size * (isNew ? 1 : 2)
         }
         try DiskSpace.need(bytes + 1, at: store.directory)
         return wanted
