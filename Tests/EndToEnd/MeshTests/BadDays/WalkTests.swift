@@ -11,6 +11,8 @@ import Testing
 
 @Suite("Walks over the data of a compose file", .scheduled(.long))
 struct WalkTests {
+    /// The two walks of CI are short, since each step takes some seconds of both processors.
+    private static let steps: Int = ProcessInfo.processInfo.environment["MESH_WALKS"] == nil ? 5 : 12
     /// Such as `1-100`.
     private static let seeds: [Int] = {
         let ends = (ProcessInfo.processInfo.environment["MESH_WALKS"] ?? "1-2").split(separator: "-")
@@ -27,7 +29,7 @@ struct WalkTests {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             var walk = Walk(
                 site: try await DataHosts(hosts), shape: shapes[seed % shapes.count], state: UInt64(seed))
-            do { try await walk.run(steps: 12) } catch {
+            do { try await walk.run(steps: Self.steps) } catch {
                 throw HarnessError(
                     "seed \(seed), \(walk.shape), after \(walk.story.joined(separator: "; ")): \(error)")
             }
