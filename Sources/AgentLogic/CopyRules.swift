@@ -30,7 +30,8 @@ package enum CopyRules {
     {
         Dictionary(
             uniqueKeysWithValues: offer.map { volume, offered in
-                guard let own = held[volume], own.descends(from: offered),
+                // A long transfer's point has left the history of the log by now.
+                guard let own = held[volume], own.id == offered.id,
                     offered.point.isLower(than: own.point)
                 else { return (volume, offered) }
                 return (volume, own)

@@ -96,9 +96,10 @@ extension Runner {
     }
 
     private func examineNext(of name: WorkloadName) {
-        guard admissions[name]?.running == nil, let next = admissions[name]?.queued.first else { return }
-        admissions[name]?.queued.removeFirst()
-        examine(next.request, next.occasion, at: MonotonicTime.current())
+        while admissions[name]?.running == nil, let next = admissions[name]?.queued.first {
+            admissions[name]?.queued.removeFirst()
+            examine(next.request, next.occasion, at: MonotonicTime.current())
+        }
     }
 
     private func examine(

@@ -99,15 +99,18 @@ package struct HeldLog {
     ///
     /// - Parameter lineages: the home's; empty where the batch brings nothing new, or comes from an earlier release.
     func append(_ batch: LogBatch, lineages: [String: Lineage] = [:]) throws {
-        guard var state, var record, batch.start.identity == state.end.identity,
-            batch.start.page == state.end.page, !batch.pages.isEmpty
-        else { return }
+        guard var state, var record else { return }
         if !lineages.isEmpty {
             // The log of a home that was set back must not continue this copy.
             guard CopyRules.mayDelete(record.lineages, beside: lineages) else { return }
+            try DiskSpace.need(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
+            // The home takes the next answer as a confirmation, also of a batch that is passed over.
             record.lineages = lineages
             try VolumeRecords(paths: paths).write(record)
         }
+        guard batch.start.identity == state.end.identity, batch.start.page == state.end.page,
+            !batch.pages.isEmpty
+        else { return }
         var written: [Int: CopiedFile] = [:]
         for (number, page) in batch.pages.enumerated() {
             let last = state.end.page

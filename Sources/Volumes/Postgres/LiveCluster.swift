@@ -76,7 +76,10 @@ final class LiveCluster {
         if file.child("global")?.child("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)
-        changed = max(changed, status.st_ctim.tv_sec * 1_000 + status.st_ctim.tv_nsec / 1_000_000)
+        // The marker is written after each snapshot, and changes the change time of a volume's directory.
+        let time: timespec =
+            depth == 0 && status.st_mode & S_IFMT == S_IFDIR ? status.st_mtim : status.st_ctim
+        changed = max(changed, time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)
         others += depth < LiveCluster.depthMaximum ? 1 : LiveCluster.othersMaximum
         guard status.st_mode & S_IFMT == S_IFDIR else { return }
         for name in (try? SnapshotScan.names(in: file.descriptor)) ?? []

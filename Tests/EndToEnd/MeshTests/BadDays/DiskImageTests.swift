@@ -42,6 +42,7 @@ struct DiskImageTests {
             try await b.boot()
             own = try replicas(on: b)
             try await count(to: 2, at: own, seenAt: staying)
+            try await runs("first", on: b, seenFrom: a)
             try await a.does(["apply", try a.sleeper("second", "hosts: [b]")])
             try await b.setBack(to: image)
             try await eventually("b to be missed") { try await a.places("first").isEmpty }

@@ -104,6 +104,9 @@ struct SnapshotTests {
             try await volume("copy", "p/data", on: a)
             #expect(await processes("volume-files", "stay", on: a) == worker)
             try await a.cutOff()
+            try await eventually("the loss to be told") {
+                try await b.mesh("ps").output.contains("p/db waits")
+            }
             try await volume("restore", "p/data", on: b)
             #expect(text("many/7", on: b) == "changed\n" && text("many/8", on: b) == nil)
             #expect(text("many/20000", on: b) == "" && text("new/open", on: b) == "silent\n")

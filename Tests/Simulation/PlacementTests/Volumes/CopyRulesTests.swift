@@ -1,5 +1,6 @@
 import AgentLogic
 import Placement
+import Primitives
 import Testing
 
 extension VolumeRecord {
@@ -54,6 +55,10 @@ struct CopyRulesTests {
         #expect(CopyRules.verdict(on: .copy(held), over: .copy(later)) == .replace)
         #expect(CopyRules.lineages(after: ["v": held], over: ["v": later]) == ["v": later])
         #expect(CopyRules.lineages(after: ["v": later], over: ["v": held]) == ["v": later])
+        let far: Lineage = (0...Limits.lineageOffersMaximum).reduce(later) { lineage, _ in
+            lineage.offered(to: "b")
+        }
+        #expect(CopyRules.lineages(after: ["v": later], over: ["v": far]) == ["v": far])
         let other: Lineage = .begun(id: 8)
         #expect(CopyRules.lineages(after: ["v": other], over: ["v": later, "w": later]) == ["v": other])
     }
