@@ -110,7 +110,7 @@ struct ConfinementTests {
         .enabled(if: geteuid() == 0, "needs root"))
     func volumeFiles() throws {
         let results = try attempts(as: "volume-files")
-        #expect(names(results, "allowed") == Self.ordinary.union(["owner", "link"]))
+        #expect(names(results, "allowed") == Self.ordinary.union(["owner", "link", "watch-files"]))
         #expect(names(results, "killed").isSuperset(of: Self.deadly.union(["execve", "execveat"])))
         #expect(names(results, "open").isEmpty)
     }
