@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 package struct VolumeCopies {
-    package struct Copy: Equatable {
+    package struct Copy: Equatable, Sendable {
         package enum Standing {
             case here
             /// The host doesn't answer.
@@ -110,4 +110,8 @@ package struct VolumeCopies {
 
     package func age(of copy: Copy) -> Int? { copy.usedAt.map { max(0, now - $0) } }
 
+    package func isAccepted(_ copy: Copy, by consent: Succession.Consent?) -> Bool {
+        guard case .older(let seconds)? = consent else { return false }
+        return age(of: copy).map { $0 <= seconds ?? -1 } ?? (seconds == nil)
+    }
 }

@@ -72,11 +72,8 @@ package struct VolumeView {
         let epoch: UInt64 = highestEpoch(of: group) + 1
         return group.members.map { member in
             var spec: WorkloadSpec = member.spec
-            spec.placement.home = host
-            if !group.volumes.isEmpty {
-                spec.placement.data.epoch = epoch
-                spec.placement.data.homeMachine = status(of: host)?.details.machine ?? 0
-            }
+            spec.setHome(to: host, among: hosts)
+            if !group.volumes.isEmpty { spec.placement.data.epoch = epoch }
             return .run(spec, isStopped: member.isStopped, turn: member.turn)
         }
     }

@@ -366,10 +366,11 @@ package struct Deployment {
                 })
             else { return outcome }
             refused.insert(home)
-            guard !step.hasOrigin, let next = try? ExclusiveHome.choose(for: spec, hosts, but: refused),
+            guard !step.hasOrigin,
+                let next = try? HomeChoice(hosts.volumeView()).choose(for: spec, but: refused),
                 !refused.contains(next)
             else { return outcome }
-            ExclusiveHome.setHome(of: &spec, to: next, try hosts.all())
+            spec.setHome(to: next, among: try hosts.all())
             BindOrigins.complete(&spec, after: home)
             try hosts.send(.run(spec, isStopped: false, turn: step.turn))
         }

@@ -62,7 +62,7 @@ package struct OwnedNames {
         let taken = names.list.works.filter { work in specs.contains { $0.workload == work.workload } }
         guard taken.isEmpty else { throw names.refusal(of: taken) }
         // This command doesn't start workloads that already run here.
-        let alone = specs.filter { ExclusiveHome.isNeeded(by: $0) && !names.own.contains($0.workload) }
+        let alone = specs.filter { $0.needsHome && !names.own.contains($0.workload) }
         if let first = alone.first, try !names.knowsDomain() {
             throw CommandError(
                 "this host doesn't hear enough others of its domain, which may run \(first.workload); that must never"

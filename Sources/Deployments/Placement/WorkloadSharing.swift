@@ -128,9 +128,9 @@ package struct WorkloadSharing {
             ? [workload] : AppliedPlacement.parts(of: workload, in: .domain, paths)
         return try parts.map { part in
             var adopted = try part.spec(continuing: part.spec.workload == spec.workload ? spec : nil).salted()
-            if ExclusiveHome.isNeeded(by: adopted) {
+            if adopted.needsHome {
                 adopted.placement.isExclusive = true
-                ExclusiveHome.setHome(of: &adopted, to: host, try domain.all())
+                adopted.setHome(to: host, among: try domain.all())
                 BindOrigins.complete(&adopted)
             }
             return (adopted.workload, .run(adopted, isStopped: isStopped, turn: turn))

@@ -24,13 +24,12 @@ extension VolumeCopies {
         return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
     }
 
-    /// Whether a copy is within the age that the user typed.
-    package func isAccepted(_ copy: Copy, by text: String) throws(CommandError) -> Bool {
-        // For an age that nobody knows.
-        if text == VolumeCopies.anyAge { return copy.usedAt == nil }
+    /// Reads the age that the user typed.
+    package static func consent(toAge text: String) throws(CommandError) -> Succession.Consent {
+        if text == anyAge { return .older(seconds: nil) }
         let duration = try PolicyGrammar.stated { () throws(ConfigurationError) in
             try PolicyGrammar.duration(text)
         }
-        return age(of: copy).map { $0 <= Int(duration.milliseconds / 1_000) } ?? false
+        return .older(seconds: Int(duration.milliseconds / 1_000))
     }
 }

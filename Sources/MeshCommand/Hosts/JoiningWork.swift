@@ -1,6 +1,7 @@
 // The work of a host that joins another domain. Its identities change, so it ends first. Afterwards it starts again,
 // unless the domain has the name. On a host that may operate the domain it becomes the domain's, as an inviting host's does.
 
+import AgentLogic
 import Deployments
 import HostClient
 import HostSupport
@@ -83,7 +84,7 @@ struct JoiningWork {
                 "join again by a join token that permits it: mesh invite --may-run"
             )
         }
-        guard taken == nil, let spec = try own.order(of: name)?.spec, ExclusiveHome.isNeeded(by: spec) else {
+        guard taken == nil, let spec = try own.order(of: name)?.spec, spec.needsHome else {
             return nil
         }
         return (

@@ -1,5 +1,6 @@
 // Shows how each line of a file will be handled, before anything runs.
 
+import AgentLogic
 import Applications
 import ArgumentParser
 import ConfigFiles
@@ -51,7 +52,7 @@ struct Plan: Command {
         }
         let places = try AppliedPlacement.complete(applied.workloads, on: nil).map(\.spec)
         let exclusive = places.filter {
-            ExclusiveHome.isNeeded(by: $0) && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
+            $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
         if !exclusive.isEmpty, DomainHosts.couldTakePart(options.directories.paths) {
             text +=

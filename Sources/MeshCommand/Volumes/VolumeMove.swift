@@ -31,9 +31,9 @@ struct VolumeMove: Command {
                     fix: "name another host")
             }
             outcome = try GroupMove(group, to: host, hosts).carryOut(
-                returns: GroupMove.isReturn(of: group, to: hostStatus))
-        } else if hosts.scope == .domain, GroupMove.isReturn(of: group, to: hostStatus) {
-            outcome = try GroupMove(group, to: host, hosts).returnInPlace()
+                returns: group.isReturn(to: hostStatus))
+        } else if hosts.scope == .domain, group.isReturn(to: hostStatus) {
+            outcome = try GroupMove(group, to: host, hosts).carryOut(returns: true)
         }
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }),

@@ -1,9 +1,4 @@
-// `mesh volume move` and `mesh volume copy`.
-//
-// Theory of operation
-//
-//   A move copies while the service runs, stops it, sends the rest, and has the other host turn its copy into the volume.
-//   Only then does an order name the new home. Whatever fails before that, the service goes on where it was.
+// Carries out the steps of a `MoveController`, for `mesh volume move`, a drain and `mesh eject`.
 
 import AgentLogic
 import Glibc
@@ -12,6 +7,7 @@ import HostSupport
 import Identity
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package struct GroupMove {
@@ -53,41 +49,11 @@ package struct GroupMove {
                     ? "mesh plan says why that mount is local" : "upgrade all hosts, and apply its file again"
             )
         }
-        let locations: [String] = group.volumes.compactMap { home.details.lineages?[$0]?.location }.filter {
-            !$0.isEmpty
-        }
-        for (name, spec) in StoredOrders.specs(in: paths).sorted(by: { $0.key < $1.key })
-        where name.namespace != group.namespace
-            && home.assignments.keys.contains(where: { $0.workload == name })
-        {
-            guard
-                let path = spec.paths.first(where: { path in
-                    path != "/" && locations.contains(where: path.overlaps(path:))
-                })
-            else { continue }
-            return CommandError(
-                "\(group.title) stays on \(group.home), where \(name) mounts \(path)",
+        return group.otherUser(on: home, among: Array(StoredOrders.specs(in: paths).values)).map {
+            CommandError(
+                "\(group.title) stays on \(group.home), where \($0.workload) mounts \($0.path)",
                 fix: "stop that one first")
         }
-        return nil
-    }
-
-    /// Whether the host is the origin of a bind whose data doesn't lie at its path.
-    package static func isReturn(of group: VolumeGroup, to host: HostStatus) -> Bool {
-        group.mounts.contains { mount in
-            mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
-                && (group.home != host.host
-                    || host.details.lineages?["\(group.namespace)/\(mount.volume)"]?.location.isEmpty == true)
-        }
-    }
-
-    /// For a group that is on the origin of its binds already: stops it while their data goes back to their paths.
-    package func returnInPlace() throws -> String {
-        let link = try CommandError.at(host) { try HostLink(to: host, hosts.runner.paths) }
-        let stop: MoveStop = try whileStopped(link) { try returnToOrigin(link) }
-        MoveStop.resume(by: stop.resumptions, hosts)
-        try awaitStart()
-        return "is on \(host)"
     }
 
     private func returnToOrigin(_ link: HostLink) throws {
@@ -102,22 +68,9 @@ package struct GroupMove {
     /// - Parameter returns: whether binds that began on that host take the place of their directories there.
     /// - Returns: what has become of the service.
     package func carryOut(returns: Bool = false) throws -> String {
-        let volume = group.volumes[0]
-        let paths = hosts.runner.paths
-        let target = try CommandError.at(host) { try HostLink(to: host, paths) }
-        try CommandError.at(host) { try target.ask(.prepare(volume: volume)) }
-        let source = try CommandError.at(group.home) { try HostLink(to: group.home, paths) }
-        Notices.send(
-            Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
-        // Each pass leaves less for the time in which the service is away.
-        for _ in 0..<4 {
-            let begin = monotonicMilliseconds()
-            _ = try send(by: source, isLast: false)
-            if monotonicMilliseconds() - begin < 1_000 { break }
-        }
-        let begin = monotonicMilliseconds()
-        try handOver(source, target, returns: returns)
+        let begin: Int = try takeSteps(MoveController(group, to: host, returns: returns))
         try awaitStart()
+        guard host != group.home else { return "is on \(host)" }
         let away = Amount.duration(milliseconds: monotonicMilliseconds() - begin)
         return "has moved to \(host) with its data"
             + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
@@ -147,61 +100,82 @@ package struct GroupMove {
         }
     }
 
-    /// The orders as they are now, unless somebody has given the service another home or other volumes meanwhile.
-    private func current() throws -> VolumeGroup {
-        let now = try hosts.group(withVolume: group.volumes[0])
-        guard now.home == group.home, now.volumes == group.volumes else {
-            throw CommandError(
-                "\(group.title) was changed during its move", fix: "see mesh ps --wide, and try again")
+    /// - Returns: when the group was stopped, by `monotonicMilliseconds`.
+    private func takeSteps(_ first: MoveController) throws -> Int {
+        var controller: MoveController = first
+        let volume: String = group.volumes[0]
+        var links: [String: HostLink] = [:]
+        func link(_ name: String) throws -> HostLink {
+            let link: HostLink =
+                try links[name] ?? CommandError.at(name) { try HostLink(to: name, hosts.runner.paths) }
+            links[name] = link
+            return link
         }
-        return now
-    }
-
-    private func handOver(_ source: HostLink, _ target: HostLink, returns: Bool) throws {
-        let group = try current()
-        // Ctrl-C could leave the service stopped.
-        let handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
+        func ask(_ name: String, _ request: HostMessage) throws {
+            let link: HostLink = try link(name)
+            try CommandError.at(name) { try link.ask(request) }
+        }
+        var (stoppedAt, sentAt): (Int, UInt64) = (0, 0)
+        var resumptions: [[UInt8]] = []
+        var handlers: [(Int32, sig_t?)] = []
         defer { for (number, handler) in handlers { signal(number, handler) } }
-        _ = try whileStopped(source) {
-            let time = try send(by: source, isLast: true)
-            try CommandError.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
-            if returns { try returnToOrigin(target) }
+        do {
+            while let step = try next(of: &controller) {
+                switch step {
+                case .prepare:
+                    try ask(host, .prepare(volume: volume))
+                    _ = try link(group.home)
+                    Notices.send(
+                        Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
+                case .send(let isLast): sentAt = try send(by: link(group.home), isLast: isLast)
+                case .stop(let current):
+                    // Ctrl-C could leave the service stopped.
+                    handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
+                    stoppedAt = monotonicMilliseconds()
+                    let stop = try MoveStop(current, hosts)
+                    try ask(group.home, .hold(volume: volume, orders: stop.resumptions))
+                    resumptions = stop.resumptions
+                    try stop.stop(hosts)
+                case .wait: break
+                case .adopt: try ask(host, .adopt(volume: volume, time: sentAt))
+                case .returnToOrigin: try returnToOrigin(link(host))
+                case .resume: MoveStop.resume(by: resumptions, hosts)
+                case .rehome(let current): try current.rehome(on: host, hosts)
+                }
+            }
+        } catch {
+            if controller.resumesAfterFailure { MoveStop.resume(by: resumptions, hosts) }
+            throw (error as? MoveController.Failure).map(wording) ?? error
         }
-        guard try current().members.allSatisfy(\.isStopped) else {
-            throw CommandError(
-                "\(group.title) was started on \(group.home) during its move", fix: "try again")
-        }
-        try group.rehome(on: host, hosts)
+        return stoppedAt
     }
 
-    /// Stops the group and runs `body`. If that fails, the group goes on where it was.
-    private func whileStopped(_ source: HostLink, _ body: () throws -> Void) throws -> MoveStop {
-        let group = try current()
-        let stop = try MoveStop(group, hosts)
-        try CommandError.at(group.home) {
-            try source.ask(.hold(volume: group.volumes[0], orders: stop.resumptions))
-        }
-        do {
-            try stop.stop(hosts)
-            let timeout = group.members.map { Int($0.spec.stopTimeout.milliseconds) }.max() ?? 0
-            let deadline = monotonicMilliseconds() + timeout + 30_000
-            let hasEnded = try hosts.runner.wait(deadline: deadline) {
-                if group.claims(on: try HostDuty.hostStatus(of: group.home, hosts)).isEmpty { return true }
-                guard try HostDuty.isAlive(group.home, hosts) else {
-                    throw CommandError(
-                        "\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
-                }
-                return false
+    /// Waits for a step that has something to do.
+    private func next(of controller: inout MoveController) throws -> MoveController.Step? {
+        var step: MoveController.Step?
+        try hosts.runner.wait(deadline: nil, recheck: 1_000) {
+            let groups: [VolumeGroup] = try hosts.groups {
+                !$0.volumes.isEmpty && $0.workload.namespace == group.namespace
             }
-            guard hasEnded else {
-                throw CommandError("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
-            }
-            try body()
-        } catch {
-            MoveStop.resume(by: stop.resumptions, hosts)
-            throw error
+            step = try controller.next(groups, hosts.volumeView(), at: .current())
+            if case .wait? = step { return false }
+            return true
         }
-        return stop
+        return step
+    }
+
+    private func wording(of failure: MoveController.Failure) -> CommandError {
+        switch failure {
+        case .changed:
+            CommandError(
+                "\(group.title) was changed during its move", fix: "see mesh ps --wide, and try again")
+        case .started:
+            CommandError("\(group.title) was started on \(group.home) during its move", fix: "try again")
+        case .silentHome:
+            CommandError("\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
+        case .doesNotEnd:
+            CommandError("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
+        }
     }
 
     /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it.
@@ -210,16 +184,7 @@ package struct GroupMove {
     static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
         var failures: [String] = []
         for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
-            let all = try hosts.all()
-            let open = group.candidates(among: all).filter { name in
-                all.contains { $0.hostStatus.host == name && $0.hostStatus.duty == .open }
-            }
-            // A disruption budget that allows no missing instance forbids this move too.
-            guard
-                !group.members.contains(where: {
-                    !$0.isStopped && $0.spec.placement.budget?.spared(of: 1) == 0
-                })
-            else { continue }
+            guard let open = group.drainTargets(try hosts.volumeView()) else { continue }
             var reasons = open.isEmpty ? ["mesh: no other host that answers may have \(group.title)"] : []
             for target in open
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {

@@ -10,17 +10,8 @@ import Placement
 import Workloads
 
 package struct LostHome {
-    private struct Move {
-        let group: VolumeGroup
-        let home: String
-        let says: String
-        /// The copy that becomes the volumes there.
-        var held: VolumeRecord?
-        /// Set where the operator has chosen older data, or none.
-        var acceptance: HostMessage.Acceptance?
-    }
-
-    private var moves: [Move] = []
+    private var moves: [Succession] = []
+    private let view: VolumeView
 
     /// - Parameters:
     ///   - empty: workloads that begin with new volumes.
@@ -28,10 +19,10 @@ package struct LostHome {
     package init(
         _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
     ) throws {
-        let view: VolumeView = try hosts.volumeView()
-        let list: PlacedList = view.list
-        let all = try hosts.all().filter { $0.hostStatus.host != host }
-        let works = list.works.filter { $0.home == host && !IdentityPattern.meshOwn.matches($0.workload) }
+        view = try hosts.volumeView()
+        let works = view.list.works.filter {
+            $0.home == host && !IdentityPattern.meshOwn.matches($0.workload)
+        }
         let typed = try (empty + accepted.map(\.workload)).map { text in
             let name = works.first {
                 $0.workload.description == text || "default/\(text)" == $0.workload.description
@@ -45,67 +36,53 @@ package struct LostHome {
             }
             return name.workload
         }
-        for group in try hosts.groups(where: works.contains) where group.fixedMount == nil {
-            let spec = group.members[0].spec
-            guard !group.volumes.isEmpty else {
-                guard let free = try? ExclusiveHome.free(for: spec, all) else { continue }
-                moves.append(Move(group: group, home: free, says: "begins"))
-                continue
-            }
-            let copies = view.copies(of: group.volumes, home: host)
-            if let copy = copies.successor(of: host, isCopied: group.copies > 1) {
-                let says =
-                    "begins with the newest \(copy.held == nil ? "data" : "copy"), which \(copies.wording(of: copy)),"
-                moves.append(Move(group: group, home: copy.host, says: says, held: copy.held))
-            } else if let index = typed.firstIndex(where: { group.workloads.contains($0.description) }) {
-                let age = index < empty.count ? nil : accepted[index - empty.count].age
-                let copy = copies.living(but: host)
-                let (home, says) = try LostHome.decided(spec, age, copies, copy, host, all)
-                var move = Move(group: group, home: home, says: says, held: age == nil ? nil : copy?.held)
-                if move.held == nil, view.status(of: home)?.details.lineages != nil {
-                    move.acceptance = age == nil ? .empty : .all
-                }
-                moves.append(move)
-            }
+        for group in try hosts.groups(where: works.contains) {
+            let index: Int? = typed.firstIndex { group.workloads.contains($0.description) }
+            let age: String? = index.flatMap { $0 < empty.count ? nil : accepted[$0 - empty.count].age }
+            let consent: Succession.Consent? =
+                index == nil ? nil : try age.map(VolumeCopies.consent) ?? .empty
+            do throws(Succession.Refusal) {
+                if let move = try Succession(of: group, consent: consent, view) { moves.append(move) }
+            } catch { throw wording(of: error, group, age: age ?? "") }
         }
     }
 
-    /// Applies the decision of an operator who was shown the copy.
-    ///
-    /// - Parameter age: the copy's greatest accepted age; nil where the workload is to begin without data.
-    private static func decided(
-        _ spec: WorkloadSpec, _ age: String?, _ copies: VolumeCopies, _ copy: VolumeCopies.Copy?,
-        _ host: String,
-        _ all: [DomainHosts.Host]
-    ) throws -> (home: String, says: String) {
-        let name = spec.workload
-        guard let age else {
-            guard let other = copies.all.first(where: { $0.standing != .off && $0.host != host }) else {
-                return (try ExclusiveHome.free(for: spec, all), "begins with an empty volume")
-            }
-            throw CommandError(
+    private func wording(of refusal: Succession.Refusal, _ group: VolumeGroup, age: String) -> CommandError {
+        let spec: WorkloadSpec = group.members[0].spec
+        let name: WorkloadName = spec.workload
+        let copies: VolumeCopies = view.copies(of: group.volumes, home: group.home)
+        switch refusal {
+        case .hasData(let other):
+            return CommandError(
                 "\(name) can't begin with an empty volume: \(other.host) has an older copy, which"
                     + " \(copies.wording(of: other))",
                 fix:
                     "use that by --accept-age \(copies.typedAge(of: other)) \(name), or remove it there: mesh volume"
                     + " remove \(spec.volumes.joined(separator: " "))")
-        }
-        guard let copy else {
-            throw CommandError(
+        case .noData:
+            return CommandError(
                 "no host that answers has a copy of \(name)'s data",
                 fix: "restore a backup by mesh volume restore, or begin without data: --empty \(name)")
-        }
-        guard try copies.isAccepted(copy, by: age) else {
-            throw CommandError(
+        case .tooOld(let copy):
+            return CommandError(
                 "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.wording(of: copy))",
                 fix: "if that will do: --accept-age \(copies.typedAge(of: copy)) \(name)")
+        case .noHome(let reason): return reason.wording(for: spec)
         }
-        return (copy.host, "begins with older data, which \(copies.wording(of: copy)),")
     }
 
-    /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.
+    private func wording(of move: Succession) -> String {
+        guard let data = move.data else {
+            return move.consent == nil ? "begins" : "begins with an empty volume"
+        }
+        let kind: String =
+            move.consent != nil ? "older data" : data.held == nil ? "the newest data" : "the newest copy"
+        return
+            "begins with \(kind), which \(view.copies(of: move.group.volumes, home: move.group.home).wording(of: data)),"
+    }
+
     package func refuseMinority(of hosts: [DomainHosts.Host], _ host: String) throws(CommandError) {
-        guard hosts.isMinorityAlive, let move = moves.first(where: { $0.held != nil }) else { return }
+        guard let move = moves.first(where: { $0.needsConfirmation(among: hosts) }) else { return }
         let living = hosts.count(where: \.isAlive)
         throw CommandError(
             "only \(living) of \(hosts.count) hosts answer, and \(move.group.title) may still run on \(host); nothing was changed",
@@ -120,17 +97,18 @@ package struct LostHome {
         var failures = ""
         for move in moves {
             do {
-                if let held = move.held {
+                if let held = move.data?.held {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
                     Notices.send(Table.visible("mesh: \(notice)") + "\n")
                     try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 4)
                 }
-                if let acceptance = move.acceptance {
-                    try VolumeRecovery.accept(move.group, acceptance, on: move.home, hosts.runner.paths)
+                if move.needsAcceptance {
+                    try VolumeRecovery.accept(
+                        move.group, move.consent == .empty ? .empty : .all, on: move.home, hosts.runner.paths)
                 }
                 try move.group.rehome(on: move.home, hosts)
-                begun += move.group.workloads.map { "\($0) \(move.says) on \(move.home)" }
+                begun += move.group.workloads.map { "\($0) \(wording(of: move)) on \(move.home)" }
             } catch {
                 failures +=
                     Table.visible("mesh: \(move.group.title) doesn't begin: \(CommandError(error))") + "\n"

@@ -1,3 +1,4 @@
+import AgentLogic
 import Identity
 import Placement
 import Primitives

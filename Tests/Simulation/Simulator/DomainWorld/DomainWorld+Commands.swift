@@ -1,4 +1,4 @@
-// A person's commands, apart from moves. Follows `OrderChange`, `ExclusiveHome`, `LostHome` and `VolumeRecovery`.
+// A person's commands, apart from moves. Runs `HomeChoice` and `Succession`, and follows `OrderChange` and `VolumeRecovery`.
 
 import AgentLogic
 import Identity
@@ -22,26 +22,17 @@ extension DomainWorld {
 
     // MARK: mesh apply
 
-    /// As `ExclusiveHome.settle` for each service, before any order is sent.
+    /// Chooses the home of each service before any order is sent.
     func apply(from host: DomainMachine) throws {
         let view: VolumeView = view(of: host)
-        var home: String? = host.memory.works.first?.home
+        var homes = VolumeHomes(standing: host.memory.works, applied: specs.map(\.volumes))
         var orders: [PlacementOrder.Subject] = []
         for var spec in specs {
             if case .run(let former, let isStopped, let turn)? = host.order(of: spec.workload)?.subject {
                 if isStopped { orders.append(.run(former, isStopped: false, turn: turn)) }
                 continue
             }
-            let isCopySilent: Bool = view.hosts.contains {
-                !$0.isAlive && !$0.hostStatus.details.copies(of: spec.volumes).isEmpty
-            }
-            guard view.hosts.isMajorityAlive || !isCopySilent else { throw DomainFailure.refused }
-            let chosen: String = try home ?? firstHome(of: spec, view)
-            home = chosen
-            spec.placement.home = chosen
-            spec.placement.data.epoch = VolumeGroup.highestEpoch(
-                of: spec.volumes, view.hosts.map(\.hostStatus))
-            spec.placement.data.homeMachine = view.status(of: chosen)?.details.machine ?? 0
+            try HomeChoice(view).settle(&spec, former: nil, &homes)
             orders.append(.run(spec, isStopped: false, turn: 0))
         }
         for order in orders { try send(order, from: host) }
@@ -59,51 +50,28 @@ extension DomainWorld {
         }
     }
 
-    private func firstHome(of spec: WorkloadSpec, _ view: VolumeView) throws -> String {
-        if let newest = view.copies(of: spec.volumes, home: "").all.first {
-            guard let held = newest.held else { return newest.host }
-            throw DomainFailure.newestIsCopy(host: newest.host, volume: held.volumes[0])
-        }
-        return try freeHost(among: view.hosts)
-    }
-
-    /// As `ExclusiveHome.free`.
-    private func freeHost(among all: [ViewedHost]) throws -> String {
-        guard all.isMajorityAlive, let free = all.first(where: { $0.isAlive && $0.hostStatus.duty == .open })
-        else {
-            throw DomainFailure.refused
-        }
-        return free.hostStatus.host
-    }
-
     // MARK: mesh hosts drain --off
 
     /// - Parameter insists: whether the person adds `--yes`, and `--accept-age` or `--empty` as mesh suggests.
     func declareOff(_ name: String, insists: Bool, from host: DomainMachine) throws {
         let view: VolumeView = view(of: host)
         guard !view.isAlive(name) else { throw DomainFailure.refused }
-        var moves: [(group: VolumeGroup, home: String, held: VolumeRecord?, isAccepted: Bool)] = []
-        for group in host.memory.groups where group.home == name {
-            let copies: VolumeCopies = view.copies(of: group.volumes, home: name)
-            if let copy = copies.successor(of: name, isCopied: group.copies > 1) {
-                moves.append((group, copy.host, copy.held, false))
-            } else if insists, let copy = copies.living(but: name) {
-                moves.append((group, copy.host, copy.held, copy.held == nil))
-            } else if insists, copies.all.allSatisfy({ $0.standing == .off || $0.host == name }) {
-                moves.append(
-                    (group, try freeHost(among: view.hosts.filter { $0.hostStatus.host != name }), nil, true))
-            }
+        let consents: [Succession.Consent?] =
+            insists ? [.older(seconds: .max), .older(seconds: nil), .empty] : [nil]
+        let moves: [Succession] = host.memory.groups.filter { $0.home == name }.compactMap { group in
+            consents.compactMap { try? Succession(of: group, consent: $0, view) }.first
         }
-        guard insists || !view.hosts.isMinorityAlive || moves.allSatisfy({ $0.held == nil }) else {
+        guard insists || !moves.contains(where: { $0.needsConfirmation(among: view.hosts) }) else {
             throw DomainFailure.refused
         }
         ledger.declaredOff.insert(name)
-        for (group, home, held, isAccepted) in moves {
+        for move in moves {
+            let (group, home): (VolumeGroup, String) = (move.group, move.home)
             do {
-                if let held {
+                if let held = move.data?.held {
                     try call(home, from: host) { try adopt(group.volumes[0], asOf: held.time, on: $0) }
                 }
-                if isAccepted {
+                if move.needsAcceptance {
                     try call(home, from: host) {
                         try accept(
                             try self.group(withVolume: group.volumes[0], on: $0), onlyHeld: false, on: $0)

@@ -61,8 +61,8 @@ extension DomainWorld {
             }
         }
         guard host.memory.works.count(where: \.isWanted) < specs.count else { return }
-        do { try apply(from: host) } catch DomainFailure.newestIsCopy(let name, let volume) {
-            if let holder = self.host(name) { try? restore(volume, from: holder) }
+        do { try apply(from: host) } catch HomeChoice.Refusal.newestIsCopy(let held, let name) {
+            if let holder = self.host(name) { try? restore(held.volumes[0], from: holder) }
         } catch { trace(host, "can't apply: \(error)") }
     }
 

@@ -1,4 +1,4 @@
-// `mesh volume move` and `mesh hosts drain`. Follows `GroupMove`, `MoveStop` and the home's part in `VolumeRequests`.
+// `mesh volume move` and `mesh hosts drain`. Runs the `MoveController`, and follows `MoveStop` and the home's part in `VolumeRequests`.
 
 import AgentLogic
 import Identity
@@ -14,6 +14,7 @@ private final class RunningMove {
     let host: DomainMachine
     /// Called with whether the group has its new home.
     let end: (Bool) -> Void
+    var controller: MoveController
     var resumptions: [PlacementOrder] = []
     /// The moment of the last pass.
     var time: UInt64 = 0
@@ -26,6 +27,7 @@ private final class RunningMove {
         self.target = target
         self.host = host
         self.end = end
+        controller = MoveController(group, to: target, returns: false)
     }
 }
 
@@ -34,22 +36,38 @@ extension DomainWorld {
         guard let group = try? group(withVolume: volumes[0], on: host), group.home != target,
             view(of: host).isAlive(group.home)
         else { return end(false) }
-        let move = RunningMove(group, to: target, from: host, end: end)
-        go(on: move, after: 0) { [self] in
-            _ = try call(target, from: host) { try self.group(withVolume: volumes[0], on: $0) }
-            try pass(move, isLast: false) { [self] in try stop(for: move) }
+        advance(RunningMove(group, to: target, from: host, end: end), after: 0)
+    }
+
+    private func advance(_ move: RunningMove, after seconds: Int) {
+        go(on: move, after: seconds) { try self.takeStep(of: move) }
+    }
+
+    /// As `GroupMove.takeSteps`.
+    private func takeStep(of move: RunningMove) throws {
+        switch try move.controller.next(move.host.memory.groups, view(of: move.host), at: now) {
+        case .prepare?:
+            _ = try call(move.target, from: move.host) { try group(withVolume: volumes[0], on: $0) }
+        case .send(let isLast)?: return try pass(move, isLast: isLast)
+        case .stop(let group)?: try stop(group, for: move)
+        case .wait?: return advance(move, after: 1)
+        case .adopt?:
+            try call(move.target, from: move.host) { try adopt(volumes[0], asOf: move.time, on: $0) }
+            return advance(move, after: number(below: 2))
+        case .returnToOrigin?, .resume?: preconditionFailure("this world has no binds")
+        case .rehome(let group)?: try rehome(group, on: move.target, from: move.host, by: nil)
+        case nil: return finish(move)
         }
+        try takeStep(of: move)
     }
 
     /// As `GroupMove.empty`.
     func drain(_ name: String, from host: DomainMachine) throws {
         try send(.host(name, duty: HostStatus.Duty.drained.rawValue, labels: [:]), from: host)
         later(on: host, seconds: 1) { [self] in
-            let view: VolumeView = view(of: host)
-            guard let group = host.memory.groups.first(where: { $0.home == name }) else { return }
-            let open: [String] = group.candidates(among: view.hosts).filter {
-                view.status(of: $0)?.duty == .open
-            }
+            guard
+                let open = host.memory.groups.first(where: { $0.home == name })?.drainTargets(view(of: host))
+            else { return }
             move(toFirstOf: open[...], awayFrom: name, from: host)
         }
     }
@@ -69,7 +87,9 @@ extension DomainWorld {
         later(on: move.host, seconds: seconds) { [self] in
             do { try part() } catch {
                 trace(move.host, "gives the move up: \(error)")
-                for order in move.resumptions { try? place(order, on: move.host) }
+                for order in move.resumptions where move.controller.resumesAfterFailure {
+                    try? place(order, on: move.host)
+                }
                 move.isOver = true
                 if move.host.isUp { move.end(false) }
             }
@@ -77,9 +97,9 @@ extension DomainWorld {
     }
 
     /// As `VolumeRequests.renew`.
-    private func pass(_ move: RunningMove, isLast: Bool, then next: @escaping () throws -> Void) throws {
+    private func pass(_ move: RunningMove, isLast: Bool) throws {
         if let home = host(move.group.home), home.isUp, home.memory.snapshotBusyUntil > time {
-            return go(on: move, after: 1) { try self.pass(move, isLast: isLast, then: next) }
+            return go(on: move, after: 1) { try self.pass(move, isLast: isLast) }
         }
         try call(move.group.home, from: move.host) { home in
             let group: VolumeGroup = try group(withVolume: volumes[0], on: home)
@@ -96,21 +116,11 @@ extension DomainWorld {
             try changeData(of: home) { $0.receipts[group.volumes] = (move.content, move.target) }
             home.memory.resumptions = []
         }
-        go(on: move, after: number(below: 2), next)
+        advance(move, after: number(below: 2))
     }
 
-    /// As `GroupMove.current`.
-    private func current(_ move: RunningMove) throws -> VolumeGroup {
-        let group: VolumeGroup = try group(withVolume: volumes[0], on: move.host)
-        guard group.home == move.group.home, group.volumes == move.group.volumes else {
-            throw DomainFailure.refused
-        }
-        return group
-    }
-
-    /// As `GroupMove.whileStopped`.
-    private func stop(for move: RunningMove) throws {
-        let group: VolumeGroup = try current(move)
+    /// As `MoveStop`.
+    private func stop(_ group: VolumeGroup, for move: RunningMove) throws {
         var (stops, resumptions): ([PlacementOrder], [PlacementOrder]) = ([], [])
         for member in group.members where !member.isStopped {
             let time = Int64(readWallClock())
@@ -128,7 +138,6 @@ extension DomainWorld {
         }
         move.resumptions = resumptions
         for order in stops { try place(order, on: move.host) }
-        try awaitEnd(for: move, until: time + 40)
     }
 
     /// The home sends the orders that it holds once its link to the command has ended.
@@ -142,23 +151,7 @@ extension DomainWorld {
         }
     }
 
-    private func awaitEnd(for move: RunningMove, until deadline: Int) throws {
-        let view: VolumeView = view(of: move.host)
-        guard let home = view.status(of: move.group.home) else { throw DomainFailure.noAnswer }
-        guard move.group.claims(on: home).isEmpty else {
-            guard view.isAlive(home.host), time < deadline else { throw DomainFailure.noAnswer }
-            return go(on: move, after: 1) { try self.awaitEnd(for: move, until: deadline) }
-        }
-        try pass(move, isLast: true) { [self] in
-            try call(move.target, from: move.host) { try adopt(volumes[0], asOf: move.time, on: $0) }
-            move.resumptions = []
-            go(on: move, after: number(below: 2)) { try self.finish(move) }
-        }
-    }
-
-    private func finish(_ move: RunningMove) throws {
-        guard try current(move).members.allSatisfy(\.isStopped) else { throw DomainFailure.refused }
-        try rehome(move.group, on: move.target, from: move.host, by: nil)
+    private func finish(_ move: RunningMove) {
         checkMove(of: move.group.volumes, sent: move.content, from: move.group.home, to: move.target)
         outcome.counts[.move, default: 0] += 1
         move.isOver = true

@@ -18,8 +18,6 @@ import Workloads
 /// Why a procedure has ended early.
 enum DomainFailure: Error {
     case noPower, noAnswer, noRoom, refused, held
-    /// `mesh apply` finds the newest data in a copy, and names the host that has it.
-    case newestIsCopy(host: String, volume: String)
 }
 
 final class DomainWorld {

@@ -70,9 +70,11 @@ struct VolumeCopiesTests {
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
         #expect(copies.typedAge(of: copy) == typed)
-        #expect(try copies.isAccepted(copy, by: typed))
-        #expect(try copies.isAccepted(copy, by: "1s") == (seconds <= 1))
-        #expect(throws: CommandError.self) { try copies.isAccepted(copy, by: "soon") }
+        #expect(try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: typed)))
+        #expect(try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: "1s")) == (seconds <= 1))
+        #expect(throws: CommandError.self) {
+            try copies.isAccepted(copy, by: VolumeCopies.consent(toAge: "soon"))
+        }
     }
 
     private func holder(_ host: String, from source: String, epoch: UInt64 = 0, at time: UInt64) -> HostStatus

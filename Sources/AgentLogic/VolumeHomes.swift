@@ -1,6 +1,5 @@
-// The homes of volumes during one `mesh apply`: those of standing orders, and those that it has just chosen. Pure.
+// The homes of volumes during one `mesh apply`: those of standing orders, and those that it has just chosen.
 
-import HostSupport
 import Workloads
 
 package struct VolumeHomes {
@@ -39,17 +38,8 @@ package struct VolumeHomes {
         return found.sorted()
     }
 
-    /// For a workload whose volumes have no host in common.
-    func refusal(of spec: WorkloadSpec) -> CommandError {
-        let places = Set(spec.volumes).sorted().compactMap { volume in
-            homes[volume]?.min().map { (volume: volume, host: $0) }
-        }
-        let other = places.first { $0.host != places[0].host } ?? places[0]
-        return CommandError(
-            "\(spec.workload) needs volumes of several hosts: "
-                + places.map { "\($0.volume) is on \($0.host)" }.joined(separator: ", "),
-            fix:
-                "bring them together first, by mesh volume move \(other.volume) \(places[0].host) or by hosts:"
-        )
+    /// A home of each of these volumes that has one.
+    func each(of volumes: [String]) -> [(volume: String, host: String)] {
+        Set(volumes).sorted().compactMap { volume in homes[volume]?.min().map { (volume, $0) } }
     }
 }
