@@ -159,15 +159,18 @@ final class HostAgent {
 
     /// Fetches the images for this host's copies, and removes the snapshots that no group needs.
     private func tidy(besides groups: [VolumeGroup]) {
-        let records = VolumeRecords(paths: paths)
+        let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
         let namespaces = Set(
-            records.all.filter(\.isCopy).flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
+            copies.flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
         if !namespaces.isEmpty {
             start("the images of \(namespaces.sorted().joined(separator: ", "))") {
                 try StandbyImages.fetch(of: namespaces, paths)
             }
         }
-        let unfinished = HeldCopy.abandoned(besides: records.all.filter(\.isCopy), paths)
+        for record in copies where HeldCopy.isUnfinished(record, paths) {
+            start("the copy of \(record.volumes[0])") { _ = try HeldCopy(of: record.volumes, paths) }
+        }
+        let unfinished = HeldCopy.abandoned(besides: copies, paths)
         if !unfinished.isEmpty { start("unfinished copies") { HeldCopy.remove(abandoned: unfinished) } }
         let used = groups.map { SnapshotStore.directory(.own, of: $0.volumes, in: paths) }
         let unused = FileBytes.names(in: paths.snapshotsDirectory).filter {

@@ -44,4 +44,38 @@ package enum CopyRules {
     package static func mayDelete(_ own: [String: Lineage], beside others: [String: Lineage]) -> Bool {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
     }
+
+    /// Whether a copy from the time when its service had other volumes is of no more use beside this host's other copies.
+    package static func isSuperseded(
+        _ older: VolumeRecord, by offer: VolumeRecord, among copies: [VolumeRecord], _ groups: [VolumeGroup]
+    ) -> Bool {
+        older.volumes.allSatisfy { volume in
+            offer.volumes.contains(volume) || !groups.contains { $0.volumes.contains(volume) }
+                || copies.contains {
+                    $0.volumes.contains(volume) && ($0.epoch, $0.time) > (older.epoch, older.time)
+                }
+        }
+    }
+
+    /// Whether a copy that is of no more use may be deleted. Volumes that have left their group need a descendant, too.
+    ///
+    /// - Parameters:
+    ///   - offered: the lineages of the group's present volumes.
+    ///   - copies: all of this host.
+    ///   - atHome: asks the home for the lineages of all its volumes.
+    package static func mayDelete(
+        _ copy: VolumeRecord, after offered: [String: Lineage], among copies: [VolumeRecord],
+        atHome: () throws -> [String: Lineage]
+    ) rethrows -> Bool {
+        guard mayDelete(copy.lineages.filter { offered[$0.key] != nil }, beside: offered) else {
+            return false
+        }
+        let left: [String: Lineage] = copy.lineages.filter { volume, own in
+            offered[volume] == nil
+                && !copies.contains {
+                    $0.volumes != copy.volumes && $0.lineages[volume]?.descends(from: own) == true
+                }
+        }
+        return try left.isEmpty || mayDelete(left, beside: atHome())
+    }
 }

@@ -90,28 +90,20 @@ final class VolumeRequests {
         do {
             let copy = try HeldCopy(of: record.volumes, paths)
             // The record counts as it is under the copy's lock.
-            if let held = records.copies(of: record.volumes).first(where: { $0.volumes == record.volumes }),
+            if let held = copy.record,
                 CopyRules.verdict(on: record, over: held) != .replace
             {
                 try copy.setAside(held)
             }
-            try copy.receive(digest, over: link)
-            try copy.publish(record)
+            try copy.receive(record, digest, over: link)
         }
         // Copies from the time when the service had other volumes.
         for older in records.copies(of: record.volumes) where older.volumes != record.volumes {
-            let isReplaced = try older.volumes.allSatisfy { volume in
-                try record.volumes.contains(volume)
-                    || !hosts.groups().contains { $0.volumes.contains(volume) }
-                    || records.copies(of: [volume]).first != older
-            }
-            guard isReplaced else { continue }
-            let copy = try HeldCopy(of: older.volumes, paths)
-            if CopyRules.verdict(on: record, over: older) == .replace {
-                try copy.remove(older)
-            } else {
-                try copy.setAside(older)
-            }
+            guard
+                CopyRules.isSuperseded(
+                    older, by: record, among: records.copies(of: older.volumes), try hosts.groups())
+            else { continue }
+            try HeldCopy(of: older.volumes, paths).retire(after: record.lineages, of: peer.host)
         }
     }
 
@@ -178,11 +170,10 @@ final class VolumeRequests {
                     fix: "remove it there: mesh volume remove \(volume)")
             }
             let copy = try HeldCopy(of: record.volumes, paths)
-            let compared: [String: Lineage] = record.lineages.filter { lineages[$0.key] != nil }
-            if CopyRules.mayDelete(compared, beside: lineages) {
+            if lineages.isEmpty {
                 try copy.remove(record)
             } else {
-                try copy.setAside(record)
+                try copy.retire(after: lineages, of: peer.host)
             }
         }
     }

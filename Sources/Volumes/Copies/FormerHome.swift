@@ -45,11 +45,9 @@ package enum FormerHome {
         else {
             return true
         }
-        let home: HostStatus = try CommandError.at(group.home) { try HostInventory.ask(group.home, paths) }
-        let there: [String: Lineage] = (home.details.lineages ?? [:]).filter {
-            $0.value.hold == nil && home.volumes.contains($0.key)
+        let there: [String: Lineage] = try CommandError.at(group.home) {
+            try HostInventory.lineages(on: group.home, paths)
         }
-        .compactMapValues(\.lineage)
         return CopyRules.mayDelete(LineageRecords(paths: paths).lineages(of: group.volumes), beside: there)
     }
 }

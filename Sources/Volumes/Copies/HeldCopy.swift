@@ -1,20 +1,26 @@
 // This host's copy of another host's volumes. It is whole at every moment, as the older snapshot or as the newer one.
 
+import AgentLogic
 import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Placement
 import Primitives
 import SystemIO
 import Workloads
 
 package struct HeldCopy {
+    private static let offerName = "/offer"
+
     private let store: SnapshotStore
     private let volumes: [String]
     private let paths: MeshPaths
 
     private var indexFile: String { store.directory + "/index" }
+    /// Holds the record of a snapshot from just before the copy becomes that snapshot, until the record is written.
+    private var offerFile: String { store.directory + HeldCopy.offerName }
     private var files: CopyReceiver { CopyReceiver(of: volumes, in: store) }
 
     /// Waits until no other process uses the copy.
@@ -22,17 +28,47 @@ package struct HeldCopy {
         self.volumes = volumes
         self.paths = paths
         store = try SnapshotStore(.copy, of: volumes, in: paths)
+        // A damaged copy can still be removed.
+        try? finishTransfer()
     }
 
-    /// Answers an offer, and returns once the copy is the snapshot with this digest.
-    package func receive(_ digest: [UInt8], over link: HostLink) throws {
+    package var record: VolumeRecord? {
+        VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
+    }
+
+    /// Answers an offer, and returns once the copy is the snapshot with this digest, and has its record.
+    package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: HostLink) throws {
         link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
-        try files.receive(digest, over: link)
+        try finishTransfer()
+        try files.receive(digest, over: link) { try announce(record, digest) }
+        try publish(record)
     }
 
-    /// Writes the record of the snapshot that the copy now holds.
-    package func publish(_ record: VolumeRecord) throws {
+    func announce(_ record: VolumeRecord, _ digest: [UInt8]) throws {
+        try KeyFiles.replace(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
+    }
+
+    private func publish(_ record: VolumeRecord) throws {
         try HeldLog(of: volumes, paths).begin(after: record, in: store.directory)
+        unlink(offerFile)
+    }
+
+    /// After a crash the record may name an older point than the content has, and a home at that point could overwrite it.
+    private func finishTransfer() throws {
+        guard let bytes = FileBytes.read(offerFile) else { return }
+        try files.replay()
+        let index: [UInt8] = FileBytes.read(indexFile, limit: HostMessage.bytesMaximum) ?? []
+        if let offer = try? CBORFields(array: CBOR(canonical: bytes)),
+            offer[0]?.asBytes == BLAKE2b.hash(index)
+        {
+            try publish(VolumeRecord(offer.item(1)))
+        }
+        unlink(offerFile)
+    }
+
+    /// Whether a transfer is being committed, or has broken off in that. Opening the copy finishes it.
+    package static func isUnfinished(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
+        FileStatus(SnapshotStore.directory(.copy, of: record.volumes, in: paths) + offerName) != nil
     }
 
     // MARK: Ending
@@ -57,6 +93,19 @@ package struct HeldCopy {
             own.backups = record.backups
             try VolumeRecords(paths: paths).write(own)
         }
+    }
+
+    /// Deletes a copy that its home no longer renews, or sets it aside.
+    package func retire(after lineages: [String: Lineage], of home: String) throws {
+        guard let record else { return }
+        let mayDelete: Bool? = try? CopyRules.mayDelete(
+            record, after: lineages, among: VolumeRecords(paths: paths).copies(of: volumes)
+        ) {
+            try HostInventory.lineages(on: home, paths)
+        }
+        // Without the home's answer the copy stays until the next round.
+        guard let mayDelete else { return }
+        if mayDelete { try remove(record) } else { try setAside(record) }
     }
 
     /// Keeps a copy whose writes its home lacks, as volumes that are set aside.

@@ -51,7 +51,15 @@ package enum HostInventory {
         return status
     }
 
-    static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
+    /// The lineages of the volumes that another host has in good order.
+    static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: Lineage] {
+        let status: HostStatus = try ask(host, paths)
+        return (status.details.lineages ?? [:]).filter {
+            $0.value.hold == nil && status.volumes.contains($0.key)
+        }.compactMapValues(\.lineage)
+    }
+
+    private static func ask(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
         let link = try HostLink(to: host, paths)
         try link.send(.inventory)
         guard let status = try? HostStatus(canonical: try link.answerBytes(within: HostLink.silenceSeconds)),

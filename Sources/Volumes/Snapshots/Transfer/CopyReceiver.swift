@@ -45,7 +45,9 @@ struct CopyReceiver {
     }
 
     /// Answers an offer, and returns once the store holds the snapshot with this digest.
-    func receive(_ digest: [UInt8], over link: some SnapshotLink) throws {
+    ///
+    /// - Parameter willCommit: called once all has arrived, while the store still holds the older snapshot.
+    func receive(_ digest: [UInt8], over link: some SnapshotLink, willCommit: () throws -> Void = {}) throws {
         try replay()
         let held = try? FileContent.read(indexFile, atMost: HostMessage.bytesMaximum)
         guard held.map({ BLAKE2b.hash($0) }) != digest else { return }
@@ -68,7 +70,7 @@ struct CopyReceiver {
         } else {
             throw HostMessage.unexpected
         }
-        try update(to: new, isPaged: isPaged, isDraft: isDraft, over: link)
+        try update(to: new, isPaged: isPaged, isDraft: isDraft, over: link, willCommit)
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
         // No caller may record a draft as the copy.
@@ -103,8 +105,10 @@ struct CopyReceiver {
 
     // MARK: Updating
 
-    private func update(to new: PagedIndex, isPaged: Bool, isDraft: Bool, over link: some SnapshotLink) throws
-    {
+    private func update(
+        to new: PagedIndex, isPaged: Bool, isDraft: Bool, over link: some SnapshotLink,
+        _ willCommit: () throws -> Void
+    ) throws {
         var old = try index(indexFile)
         defer {
             // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
@@ -155,6 +159,7 @@ struct CopyReceiver {
             }
         }
         try sync(pages: new, since: old, files: wanted.filter(\.isNew).map(\.id), and: [journalFile])
+        try willCommit()
         try KeyFiles.replace(nextFile, new.root.encoded())
         try replay()
         unlink(unfinishedFile)

@@ -67,7 +67,11 @@ extension DomainWorld {
         guard !lineages.isEmpty else { return }
         for holder in view.surplus(of: group, besides: served) {
             for volume in group.volumes {
-                try? call(holder, from: host) { try drop(volume, beside: lineages, on: $0) }
+                try? call(holder, from: host) {
+                    for copy in $0.data.copies(of: [volume]) {
+                        try retire(copy, after: lineages, of: host, on: $0)
+                    }
+                }
             }
         }
     }
@@ -104,29 +108,21 @@ extension DomainWorld {
             over: host.data.copies.first { $0.volumes == record.volumes }?.lineages ?? [:])
         host.data.copies = host.data.copies.filter { $0.volumes != record.volumes } + [record]
         for older in held where older.volumes != record.volumes {
-            let isReplaced: Bool = older.volumes.allSatisfy { volume in
-                record.volumes.contains(volume)
-                    || !host.memory.groups.contains { $0.volumes.contains(volume) }
-                    || host.data.copies(of: [volume]).first != older
-            }
-            guard isReplaced else { continue }
-            if CopyRules.verdict(on: record, over: older) == .replace {
-                try remove(older, on: host)
-            } else {
-                try setAside(older, on: host)
-            }
+            guard CopyRules.isSuperseded(older, by: record, among: host.data.copies, host.memory.groups)
+            else { continue }
+            try retire(older, after: record.lineages, of: home, on: host)
         }
     }
 
-    /// As `VolumeRequests.drop`.
-    private func drop(_ volume: String, beside lineages: [String: Lineage], on host: DomainMachine) throws {
-        for record in host.data.copies(of: [volume]) {
-            if CopyRules.mayDelete(record.lineages.filter { lineages[$0.key] != nil }, beside: lineages) {
-                try remove(record, on: host)
-            } else {
-                try setAside(record, on: host)
-            }
+    /// As `HeldCopy.retire`.
+    private func retire(
+        _ record: VolumeRecord, after lineages: [String: Lineage], of home: DomainMachine,
+        on host: DomainMachine
+    ) throws {
+        let mayDelete: Bool = CopyRules.mayDelete(record, after: lineages, among: host.data.copies) {
+            presentLineages(on: home)
         }
+        if mayDelete { try remove(record, on: host) } else { try setAside(record, on: host) }
     }
 
     /// As `VolumeRequests.adopt`.
