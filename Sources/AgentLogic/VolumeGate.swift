@@ -7,12 +7,17 @@ package struct VolumeGate {
     package struct Sighting: Hashable, Sendable {
         package var marker: VolumeMarker?
         package var isEmpty: Bool
+        /// See `LineageRecord.disks`.
+        package var disks: [String] = []
 
         package init(marker: VolumeMarker?, isEmpty: Bool) {
             self.marker = marker
             self.isEmpty = isEmpty
         }
     }
+
+    /// A record names so many disks inside its volume, since it travels in each status.
+    package static let disksMaximum = 16
 
     /// Nil where the directory is missing.
     package var sighting: Sighting?
@@ -45,6 +50,9 @@ package struct VolumeGate {
             if sighting.isEmpty, record.hadEntries { record.isSpool = true }
             record.isMade = true
             record.hadEntries = !sighting.isEmpty
+            record.disks = Array(
+                (record.disks + sighting.disks.filter { !record.disks.contains($0) }).prefix(
+                    VolumeGate.disksMaximum))
         }
         if let epoch, let point = record.lineage?.point {
             let wanted: UInt64 = max(epoch, record.chosenOver.map { $0 + 1 } ?? 0)
@@ -85,6 +93,7 @@ package struct VolumeGate {
             if lineage.point.isLower(than: marker.point) { record.lineage?.point = marker.point }
             record.marked = marker.point
         }
+        guard record.disks.allSatisfy(sighting.disks.contains) else { return .init(.unmounted, host: holder) }
         let isEmptied: Bool = sighting.isEmpty && record.hadEntries && !record.isSpool && !isInUse
         return isEmptied ? .init(.emptied, host: holder) : nil
     }

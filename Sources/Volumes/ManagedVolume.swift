@@ -106,10 +106,7 @@ package struct ManagedVolume {
         guard let parent = realpath(FilePath.directory(of: directory), nil) else { return }
         defer { free(parent) }
         let place = String(cString: parent) + "/" + name
-        let table = (try? FileContent.read("/proc/self/mountinfo", atMost: 16 << 20)) ?? []
-        guard
-            let mounted = MountTable.places(table).first(where: { $0 == place || $0.hasPrefix(place + "/") })
-        else { return }
+        guard let mounted = MountTable.points(within: place).first.map({ place + $0 }) else { return }
         throw CommandError(
             "another disk is mounted at \(mounted), which mesh leaves as it is", fix: "umount it first")
     }

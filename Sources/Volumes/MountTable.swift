@@ -1,5 +1,16 @@
+import HostSupport
+import Workloads
+
 /// Parses `/proc/self/mountinfo`.
 enum MountTable {
+    /// The mount points at and below a path without links, each without that path.
+    static func points(within path: String) -> [String] {
+        let table: [UInt8] = (try? FileContent.read("/proc/self/mountinfo", atMost: 16 << 20)) ?? []
+        return Set(places(table).filter { $0.isWithin(path: path) }).sorted().map {
+            String($0.dropFirst(path.count))
+        }
+    }
+
     /// The mount points.
     static func places(_ table: [UInt8]) -> [String] {
         table.split(separator: 10).compactMap { line in

@@ -10,6 +10,7 @@ package struct HeldVolume {
     package let volume: String
     package let hold: LineageRecord.Hold
     private let location: String
+    private let disks: [String]
     /// Empty for a host that is alone.
     private let home: String
     private let copies: VolumeCopies
@@ -32,6 +33,7 @@ package struct HeldVolume {
         self.hold = hold
         self.home = home
         location = record.location
+        disks = record.disks
         copies = try hosts.volumeView().copies(of: [volume], home: home)
     }
 
@@ -49,6 +51,9 @@ package struct HeldVolume {
             return "\(subject) is missing"
                 + (copy == nil && !hold.host.isEmpty ? ", and was on \(hold.host)" : "")
         case .foreign: return "\(subject) is another directory than the one that had its data"
+        case .unmounted:
+            return
+                "\(subject) lacks the disk that was mounted at \(disks.map { "." + $0 }.joined(separator: " or "))"
         case .older: return "\(subject) is older than it was"
         case .emptied: return "\(subject) is empty, and had files"
         case .behind: return "\(subject) lacks writes that \(hold.host) has"

@@ -17,6 +17,8 @@ package struct LineageRecord: Hashable, Sendable {
             case emptied
             /// Another host has writes that the directory lacks.
             case behind
+            /// A disk that was mounted inside the directory is missing.
+            case unmounted
             /// The directory can't be examined.
             case unreadable
         }
@@ -45,15 +47,18 @@ package struct LineageRecord: Hashable, Sendable {
     /// Set from an adoption, a restore or an accept until the volume is in use: it replaces all instances up to this epoch.
     package var chosenOver: UInt64?
     package var hold: Hold?
+    /// The mount points inside the directory, each with a leading slash.
+    package var disks: [String] = []
 
     package init() {}
 
     package var item: CBOR {
-        .array([
+        let fields: [CBOR] = [
             lineage?.item ?? .null, marked?.item ?? .null, .bool(isMade), .bool(hadEntries), .bool(isSpool),
             .text(location), chosenOver.map { .unsigned($0) } ?? .null,
             hold.map { .texts([$0.reason.rawValue, $0.host]) } ?? .null,
-        ])
+        ]
+        return .array(fields + (disks.isEmpty ? [] : [.texts(disks)]))
     }
 
     package init(_ item: CBOR) throws(CBORError) {
@@ -65,6 +70,7 @@ package struct LineageRecord: Hashable, Sendable {
         isSpool = fields.isTrue(4)
         location = try fields.text(5)
         chosenOver = try? fields.unsigned(6, below: 1 << 62)
+        if fields.has(8) { disks = try fields.texts(8) }
         guard let pair = try? CBORFields(array: fields[7]) else { return }
         hold = try Hold(Hold.Reason(rawValue: pair.text(0)) ?? .unreadable, host: pair.text(1))
     }

@@ -35,9 +35,14 @@ package enum MarkerAttribute {
             found = (Array(output.dropFirst()), output.first == 1)
         }
         // A directory of another user of the host stays closed, and counts as filled.
-        return VolumeGate.Sighting(
+        var sighting = VolumeGate.Sighting(
             marker: found.flatMap { try? VolumeMarker(canonical: $0.marker) },
             isEmpty: found?.isEmpty ?? false)
+        // ZFS mounts its snapshots there for as long as somebody looks at them.
+        sighting.disks = MountTable.points(within: FilePath.resolved(path)).filter {
+            !$0.isEmpty && !$0.contains("/.zfs/")
+        }
+        return sighting
     }
 
     /// - Returns: false where the path takes no attributes.

@@ -1,6 +1,7 @@
 // A home that comes back with older data, or none, starts nothing and overwrites nothing.
 
 import Foundation
+import Glibc
 import Testing
 
 @Suite("Homes that come back with other data", .scheduled(.long))
@@ -92,6 +93,29 @@ struct LineageTests {
             try await home.boot()
             #expect(try await site.inside("db", Self.read, from: holder) == "1")
             #expect(try await site.home(of: "db", holder).name == holder.name)
+        }
+    }
+
+    @Test("a bind that lacks a disk inside waits until that is mounted")
+    func innerDisk() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let site = try await DataHosts(hosts)
+            let point = a.mesh.work + "/data/photos"
+            try await site.shell(a, "mkdir -p data/photos disk; echo 1 >disk/rows")
+            try await a.succeed(["mount", "--bind", a.mesh.work + "/disk", point])
+            defer { umount2(point, Int32(MNT_DETACH)) }
+            try await site.apply(project("copies: 1", "./data"), on: a)
+
+            await a.stopHard()
+            try await a.succeed(["umount", point])
+            try await a.boot()
+            _ = try await site.screen(a, with: "lacks the disk that was mounted at ./photos")
+            await a.stopHard()
+            try await a.succeed(["mount", "--bind", a.mesh.work + "/disk", point])
+            try await a.boot()
+            #expect(try await site.inside("db", "busybox cat /db/photos/rows", from: a) == "1")
+            await a.stopHard()
         }
     }
 }
