@@ -5,14 +5,23 @@ import SystemIO
 package enum DiskSpace {
     /// Fails unless so many bytes fit, and a twentieth of the disk or 1 GiB stays free.
     package static func need(_ bytes: Int, at directory: String) throws {
-        var disk = statvfs()
-        guard statvfs(directory, &disk) == 0 else { throw failure(directory) }
-        let free = Int(disk.f_bavail) * Int(disk.f_frsize)
-        let spare = min(1 << 30, Int(disk.f_blocks) * Int(disk.f_frsize) / 20)
+        guard let (free, spare) = measure(directory) else { throw failure(directory) }
         guard bytes > 0, free - bytes < spare else { return }
         throw CommandError(
             "the disk has \(Amount.bytes(free)) free, and \(Amount.bytes(bytes + spare)) are needed",
             fix: "make room at \(directory)")
+    }
+
+    /// The most bytes that `need` grants; negative where the disk is fuller than that.
+    package static func room(at directory: String) -> Int? { measure(directory).map { $0.free - $0.spare } }
+
+    private static func measure(_ directory: String) -> (free: Int, spare: Int)? {
+        var disk = statvfs()
+        guard statvfs(directory, &disk) == 0 else { return nil }
+        return (
+            Int(disk.f_bavail) * Int(disk.f_frsize),
+            min(1 << 30, Int(disk.f_blocks) * Int(disk.f_frsize) / 20)
+        )
     }
 
     /// For the error in errno.

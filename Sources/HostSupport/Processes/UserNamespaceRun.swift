@@ -30,10 +30,17 @@ package enum UserNamespaceRun {
     ///   - directory: one of mesh's own, which nobody else may enter (`PrivateDirectory`).
     ///   - words: the script's arguments, from `$1` on.
     package static func unpack(
-        _ script: String, _ words: [String], into directory: String, makesDevices: Bool = false
+        _ script: String, _ words: [String], into directory: String, makesDevices: Bool = false,
+        eachSecond: (() -> Void)? = nil
     ) throws(CommandError) -> ToolRun {
         try run(
-            (makesDevices ? [] : ["--no-devices"]) + ["--only", directory, "sh", "-c", script, "sh"] + words)
+            (makesDevices ? [] : ["--no-devices"]) + ["--only", directory, "sh", "-c", script, "sh"] + words,
+            hasStalled: eachSecond.map { tick in
+                {
+                    tick()
+                    return false
+                }
+            })
     }
 
     /// Whether the files of these tar archives need more than the disk has free. The tools remove their half-done work, so

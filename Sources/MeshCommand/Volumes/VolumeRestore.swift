@@ -134,7 +134,9 @@ struct VolumeRestore: Command {
         // No volume's name begins so.
         let draft = "\(home)/.\(volume.name).coming"
         let whole = "\(home)/.\(volume.name).whole"
-        let run = try UserNamespaceRun.unpack(VolumeRestore.script, [file, draft, whole], into: home)
+        let run = try UserNamespaceRun.unpack(
+            VolumeRestore.script, [file, draft, whole], into: home,
+            eachSecond: RestoreProgress(into: home).report)
         guard run.hasSucceeded else {
             if UserNamespaceRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
             throw CommandError(

@@ -25,9 +25,16 @@ package enum BackupRestore {
         let restic = try restic(of: volume, repository, typed, paths)
         try VolumeRecovery.refuseRunning(volume.title, paths)
         try restic.chooseKeyFile()
-        guard let backup = try restic.newest(of: volume.title) else {
+        let backups: BackupRules = try restic.backups()
+        guard let backup = backups.newest(of: volume.title) else {
             throw CommandError(
                 "the repository has no backup of \(volume.title)", fix: "check the names of both")
+        }
+        if let last = backups.last(of: volume.title), last != backup {
+            Notices.send(
+                Table.visible(
+                    "note: the later backup \(last.id.prefix(8)) has data that was given up; restic restores it"
+                ) + "\n")
         }
         let volumes = backup.volumes.map { ManagedVolume($0, in: paths) }.filter {
             $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil
@@ -94,6 +101,10 @@ package enum BackupRestore {
         guard let key = try typed ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
             throw CommandError(
                 "the backups' key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
+        }
+        // The directory of `host:` has a repository for each key.
+        if repository != nil, FileStatus("\(settings.repository)/\(key.id)/config") != nil {
+            settings.repository += "/\(key.id)"
         }
         return try Restic(settings, key: key, for: volume.title, paths)
     }

@@ -10,12 +10,6 @@ import Placement
 import Workloads
 
 final class Restic {
-    struct Backup {
-        let id: String
-        let seconds: Int
-        let volumes: [String]
-    }
-
     /// restic writes files of this size, and removes one that doesn't fit.
     private static let packBytes = 16 << 20
     /// restic's exit codes for a lock of another process: 11 since version 0.17, and the general one before.
@@ -68,9 +62,10 @@ final class Restic {
     // MARK: Backups
 
     /// - Parameter tree: holds the volumes under their names.
-    func backUp(_ volumes: [String], in tree: String) throws {
+    func backUp(_ volumes: [String], _ lineages: [String: Lineage], in tree: String) throws {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
-        let words = ["backup", "--host", "mesh", "--tag", volumes.joined(separator: ","), "--"] + names
+        let tags: [String] = try backups().tags(of: volumes, lineages)
+        let words = ["backup", "--host", "mesh", "--tag", tags.joined(separator: ","), "--"] + names
         try inTurn { _ in
             do { try runBesideOthers(words, in: tree) } catch {
                 guard let directory, isFull else { throw error }
@@ -89,42 +84,48 @@ final class Restic {
 
     /// Needs exclusive access to the repository. While another host works in it, a few older backups stay until the next time.
     func forgetOlder(_ volumes: [String], keeping count: UInt64) throws {
-        let which = ["--host", "mesh", "--tag", volumes.joined(separator: ",")]
-        let words = ["forget", "--prune", "--keep-last", "\(count)", "--group-by", "host"] + which
+        let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
+        // A volume that has come to wait meanwhile has no lineage to compare.
+        guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
+        let expired: [String] = try backups().expired(of: volumes, lineages, keeping: Int(clamping: count))
+            .map(\.id)
+        guard !expired.isEmpty else { return }
+        let words: [String] = ["forget", "--prune", "--"] + expired.prefix(1_000)
         try inTurn { _ in
-            guard try run(words, waitingSeconds: 15) == nil, try backups(which).count - 3 > count else {
-                return
-            }
-            try runBesideOthers(words)
+            if try run(words, waitingSeconds: 15) == nil, expired.count > 3 { try runBesideOthers(words) }
         }
     }
 
-    /// The newest backup that has this volume.
-    func newest(of volume: String) throws -> Backup? {
-        try inTurn { _ in try backups(["--host", "mesh", "--tag", volume]).last }
-    }
-
-    private func backups(_ filter: [String]) throws -> [Backup] {
-        let list = JSON(parsing: try runBesideOthers(["snapshots", "--json", "--no-lock"] + filter))?.list
-        return (list ?? []).compactMap { backup in
-            backup["id"].text.map {
-                Backup(
-                    id: $0, seconds: WallClock.seconds(rfc3339: backup["time"].text ?? "") ?? 0,
-                    volumes: backup["tags"].list.compactMap(\.text))
-            }
+    func backups() throws -> BackupRules {
+        let output: [UInt8] = try inTurn { _ in
+            try runBesideOthers(["snapshots", "--json", "--no-lock", "--host", "mesh"])
         }
+        return BackupRules(
+            (JSON(parsing: output)?.list ?? []).compactMap { backup in
+                backup["id"].text.map {
+                    BackupRules.Backup(
+                        id: $0, seconds: WallClock.seconds(rfc3339: backup["time"].text ?? "") ?? 0,
+                        tags: backup["tags"].list.compactMap(\.text))
+                }
+            })
     }
 
     /// Restores a backup into a store's directory `tree`, and compares each file with its hashes. Nothing else can be written.
-    func restore(_ backup: Backup, into store: SnapshotStore) throws -> String {
+    func restore(_ backup: BackupRules.Backup, into store: SnapshotStore) throws -> String {
         store.remove()
         try store.make()
         let tree = store.directory + "/tree"
         try inTurn { _ in
             let facts = try runBesideOthers(["stats", "--json", "--no-lock", "--", backup.id])
-            try DiskSpace.need(Int(JSON(parsing: facts)?["total_size"].integer ?? 0), at: store.directory)
+            let bytes = Int(JSON(parsing: facts)?["total_size"].integer ?? 0)
+            try DiskSpace.need(bytes, at: store.directory)
+            command.progress = RestoreProgress(into: store.directory, expecting: bytes)
+            defer { command.progress = nil }
+            // restic keeps holes from version 0.15 on, and refuses that option before.
+            let options: [String] =
+                try command.attempt(["restore", "--sparse", "--help"]).hasSucceeded ? ["--sparse"] : []
             try runBesideOthers(
-                ["restore", "--no-lock", "--verify", "--target", tree, "--", backup.id],
+                ["restore", "--no-lock", "--verify"] + options + ["--target", tree, "--", backup.id],
                 writingTo: store.directory)
         }
         return tree

@@ -17,6 +17,7 @@ struct ResticCommand {
     /// The key file that restic is to try first.
     var keyHint: String?
     var relay: RepositoryRelay?
+    var progress: RestoreProgress?
 
     @discardableResult
     func run(_ words: [String]) throws -> [UInt8] {
@@ -43,7 +44,11 @@ struct ResticCommand {
         let options = ["--no-cache", "--quiet"] + (keyHint.map { ["--key-hint", $0] } ?? [])
         let start = ["env", "-C", directory] + foreign.map { "--unset=" + $0 } + ["restic"]
         return try UserNamespaceRun.run(
-            confinement + start + options + words, hasStalled: { relay?.failure != nil })
+            confinement + start + options + words,
+            hasStalled: {
+                progress?.report()
+                return relay?.failure != nil
+            })
     }
 
     func failure(of run: ToolRun, _ subcommand: String) -> CommandError {

@@ -88,7 +88,7 @@ package struct ScheduledBackup {
                 settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
             let id = try restic.open(at: place)
             // The backup that an earlier release has on record may be among the files that a repair has set aside.
-            let isMissing = try !isWanted && restic.newest(of: volumes[0]) == nil
+            let isMissing = try !isWanted && restic.backups().last(of: volumes[0]) == nil
             try note { $0.repository = id }
             if isWanted || isMissing { isMade = try backUp(restic, by: store, isForced: isForced) }
             if isMade {
@@ -109,7 +109,7 @@ package struct ScheduledBackup {
     private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
         for volume in volumes { try ManagedVolume(volume, in: paths).refuseBrokenLink() }
         // A service that was applied again after a loss must not bury the backup that is about to be restored.
-        if !isForced, state.time == 0, let found = try restic.newest(of: volumes[0]) {
+        if !isForced, state.time == 0, let found = try restic.backups().last(of: volumes[0]) {
             try note {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
             }
@@ -118,11 +118,12 @@ package struct ScheduledBackup {
         // A database that is still setting itself up wouldn't start from it.
         if !isForced, state.time == 0 { RestoreCheck.awaitOriginals(of: group, paths) }
         try VolumeExaminer(group, paths).verify(group)
+        let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
         for member in group.members { try runBefore(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy
         }
-        try restic.backUp(volumes, in: try SnapshotUnpacking.unpack(store.directory))
+        try restic.backUp(volumes, lineages, in: try SnapshotUnpacking.unpack(store.directory))
         try note { $0.time = UInt64(clamping: snapshot.time.seconds) }
         return true
     }
@@ -133,7 +134,7 @@ package struct ScheduledBackup {
         let last = trials.isEmpty ? state.trialTime : state.startTime
         // An hour early, or a daily backup would put it off by a day.
         guard WallClock.now() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
-        guard let backup = try restic.newest(of: volumes[0]) else {
+        guard let backup = try restic.backups().last(of: volumes[0]) else {
             throw CommandError("the repository doesn't list the new backup", fix: "look at it with restic")
         }
         let tree = try restic.restore(backup, into: store)

@@ -112,7 +112,7 @@ struct HeldCopyTests {
 
     @Test("progress is told after two seconds, then more rarely, and at least each minute")
     func progress() {
-        var progress = TransferProgress(to: "b", at: 0)
+        var progress = TransferProgress("sent to b", at: 0)
         #expect(progress.add(1, at: 1_999) == nil)
         #expect(progress.add(2, at: 2_000) == "mesh: \(Amount.bytes(3)) sent to b\n")
         progress.expected = 9

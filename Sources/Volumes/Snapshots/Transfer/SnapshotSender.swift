@@ -45,7 +45,7 @@ struct SnapshotSender {
         case .more: try link.send(try index.whole().encoded())
         default: throw HostMessage.unexpected
         }
-        var progress = TransferProgress(to: link.otherHost, at: monotonicMilliseconds())
+        var progress = TransferProgress("sent to \(link.otherHost)", at: monotonicMilliseconds())
         while true {
             switch try link.answer() {
             case .pages(let hashes): for hash in hashes { try link.send(try index.bytes(of: hash)) }

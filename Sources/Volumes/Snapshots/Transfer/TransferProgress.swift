@@ -4,7 +4,8 @@ import HostClient
 import HostSupport
 
 package struct TransferProgress {
-    private let host: String
+    /// Such as `sent to b`.
+    private let action: String
     private let begin: Int
     private var dueAt: Int
     private var sent = 0
@@ -12,19 +13,19 @@ package struct TransferProgress {
     var expected: Int?
 
     /// - Parameter now: by `monotonicMilliseconds`.
-    init(to host: String, at now: Int) {
-        self.host = host
+    init(_ action: String, at now: Int) {
+        self.action = action
         begin = now
         dueAt = now + 2_000
     }
 
     /// - Returns: a line where one is due. They grow rarer, up to one a minute.
     mutating func add(_ bytes: Int, at now: Int) -> String? {
-        sent += bytes
+        sent = min(sent + bytes, expected ?? .max)
         guard now >= dueAt else { return nil }
         dueAt = now + min(60_000, max(2_000, (now - begin) / 5))
         let whole = expected.map { " of \(Amount.bytes($0))" } ?? ""
-        return "mesh: \(Amount.bytes(sent))\(whole) sent to \(host)\n"
+        return "mesh: \(Amount.bytes(sent))\(whole) \(action)\n"
     }
 
     /// A home's part: passes the notices of its work on to the caller.

@@ -1,0 +1,94 @@
+// Decides which backup of a volume is the newest, and which ones may be forgotten.
+//
+// Theory of operation
+//
+//   Time alone tells neither. A former home that is cut off goes on making backups, and a service that began again without data
+//   would push the good ones out. So each backup has a tag for each volume, with its id and epoch. Epochs begin again in a new
+//   domain, and the tag therefore also counts the ids in the order in which the repository has met them.
+
+import Placement
+
+package struct BackupRules {
+    package struct Backup: Hashable, Sendable {
+        package let id: String
+        package let seconds: Int
+        package let tags: [String]
+
+        package init(id: String, seconds: Int, tags: [String]) {
+            self.id = id
+            self.seconds = seconds
+            self.tags = tags
+        }
+
+        /// As `NAMESPACE/NAME`. Earlier releases, too, take no tag without a slash for a volume.
+        package var volumes: [String] { tags.filter { $0.utf8.contains(UInt8(ascii: "/")) } }
+    }
+
+    private struct Rank: Comparable {
+        var id: UInt64 = 0
+        var generation: UInt64 = 0
+        var epoch: UInt64 = 0
+
+        static func < (left: Rank, right: Rank) -> Bool {
+            (left.generation, left.epoch) < (right.generation, right.epoch)
+        }
+    }
+
+    private let backups: [Backup]
+
+    /// - Parameter backups: in the order of their times.
+    package init(_ backups: [Backup]) { self.backups = backups }
+
+    /// The backup with the newest data.
+    package func newest(of volume: String) -> Backup? { ranked(volume).last?.backup }
+
+    /// The backup that was made last.
+    package func last(of volume: String) -> Backup? { backups.last { $0.tags.contains(volume) } }
+
+    /// The tags of a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH`.
+    package func tags(of volumes: [String], _ lineages: [String: Lineage]) -> [String] {
+        volumes
+            + volumes.compactMap { volume in
+                guard let lineage = lineages[volume] else { return nil }
+                let ranks: [Rank] = ranked(volume).map(\.rank)
+                let generation: UInt64 =
+                    ranks.last { $0.id == lineage.id }?.generation ?? (ranks.last?.generation ?? 0) + 1
+                return BackupRules.prefix(volume) + "\(lineage.id):\(generation):\(lineage.point.epoch)"
+            }
+    }
+
+    /// The backups of these volumes beyond the newest ones. Those of other ids, of later epochs, and with further volumes stay.
+    package func expired(of volumes: [String], _ lineages: [String: Lineage], keeping count: Int) -> [Backup]
+    {
+        var own: [Backup] = backups.filter { Set($0.volumes) == Set(volumes) }
+        for (volume, lineage) in lineages.sorted(by: { $0.key < $1.key }) {
+            let candidates = Set(own)
+            own = ranked(volume).filter { $0.rank.id == lineage.id && $0.rank.epoch <= lineage.point.epoch }
+                .map(\.backup).filter(candidates.contains)
+        }
+        return own.dropLast(count)
+    }
+
+    private static func prefix(_ volume: String) -> String {
+        "lineage=\(volume.split(separator: "/").last ?? ""):"
+    }
+
+    /// A volume's backups, the newest data last. One of an earlier release has no tag, and continues those around it.
+    private func ranked(_ volume: String) -> [(backup: Backup, rank: Rank)] {
+        let prefix: String = BackupRules.prefix(volume)
+        func rank(_ backup: Backup) -> Rank? {
+            let numbers: [UInt64] =
+                backup.tags.first { $0.hasPrefix(prefix) }?.dropFirst(prefix.count).split(separator: ":")
+                .compactMap { UInt64($0) } ?? []
+            return numbers.count < 3 || numbers[1] >= 1 << 62
+                ? nil : Rank(id: numbers[0], generation: numbers[1], epoch: numbers[2])
+        }
+        let all: [Backup] = backups.filter { $0.tags.contains(volume) }
+        var highest: Rank = all.compactMap(rank).first ?? Rank()
+        return all.map { backup -> (backup: Backup, rank: Rank) in
+            let own: Rank = rank(backup) ?? highest
+            highest = max(highest, own)
+            return (backup, own)
+        }.sorted { $0.rank < $1.rank }
+    }
+}

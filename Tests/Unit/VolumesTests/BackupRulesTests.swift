@@ -1,0 +1,56 @@
+import AgentLogic
+import Placement
+import Testing
+
+@Suite("The newest backup, and the expired ones")
+struct BackupRulesTests {
+    private func lineages(_ id: UInt64, _ epoch: UInt64) -> [String: Lineage] {
+        id == 0 ? [:] : ["p/data": Lineage(id: id, point: VolumePoint(epoch: epoch, number: 1, nonce: 1))]
+    }
+
+    /// A backup for each id and epoch, named by its position. The id 0 stands for 0.2.0, which writes no tag.
+    private func repository(_ history: (UInt64, UInt64)...) -> BackupRules {
+        var backups: [BackupRules.Backup] = []
+        for (id, epoch) in history {
+            let tags = BackupRules(backups).tags(of: ["p/data"], lineages(id, epoch))
+            backups.append(.init(id: "\(backups.count)", seconds: backups.count, tags: tags))
+        }
+        return BackupRules(backups)
+    }
+
+    private func expired(_ rules: BackupRules, _ id: UInt64, _ epoch: UInt64) -> [String] {
+        rules.expired(of: ["p/data"], lineages(id, epoch), keeping: 1).map(\.id)
+    }
+
+    @Test("a former home's later backups neither count as the newest, nor push its successor's out")
+    func formerHome() {
+        let rules = repository((7, 1), (7, 2), (7, 1), (7, 1))
+        #expect(rules.newest(of: "p/data")?.id == "1" && rules.last(of: "p/data")?.id == "3")
+        #expect(expired(rules, 7, 1) == ["0", "2"] && expired(rules, 7, 2) == ["0", "2", "3"])
+    }
+
+    @Test("data of a new domain is the newest despite its low epoch, and spares the former backups")
+    func otherID() {
+        let rules = repository((7, 5), (8, 0), (8, 0), (7, 5))
+        #expect(rules.newest(of: "p/data")?.id == "2" && expired(rules, 8, 0) == ["1"])
+    }
+
+    @Test("backups of 0.2.0 go on in the tagged ones")
+    func untagged() {
+        #expect(repository((0, 0), (0, 0)).newest(of: "p/data")?.id == "1")
+        let rules = repository((0, 0), (7, 1), (0, 0))
+        #expect(rules.newest(of: "p/data")?.id == "2" && expired(rules, 7, 1) == ["0", "1"])
+        #expect(expired(repository((0, 0), (7, 1), (8, 2)), 8, 2) == [])
+    }
+
+    @Test("a backup with a volume that has left the service stays, and a damaged tag counts as none")
+    func otherVolumes() {
+        let tags = [
+            ["p/data", "p/old"], ["p/data", "lineage=data:7:18446744073709551615:1"],
+            ["p/data", "lineage=data:7:1:1"],
+        ]
+        let rules = BackupRules(tags.enumerated().map { .init(id: "\($0)", seconds: $0, tags: $1) })
+        #expect(expired(rules, 7, 1) == ["1"])
+        #expect(rules.tags(of: ["p/data"], lineages(8, 3)) == ["p/data", "lineage=data:8:2:3"])
+    }
+}
