@@ -100,10 +100,11 @@ final class HostAgent {
     /// Runs a job unless it runs, or has run within the last minute.
     private func start(
         _ subject: String, as key: JobKey? = nil, retry: MonotonicTime.Duration = .seconds(15),
+        pause: MonotonicTime.Duration = .seconds(0),
         _ body: () throws -> Void
     ) {
         let key: JobKey = key ?? .other(subject)
-        guard schedule.begin(key, retry: retry, at: .current()) else { return }
+        guard schedule.begin(key, retry: retry, pause: pause, at: .current()) else { return }
         guard let process = fork(subject, body) else {
             return schedule.end(key, hasSucceeded: false, at: .current())
         }
@@ -136,7 +137,7 @@ final class HostAgent {
         let work = VolumeJobs(paths: paths)
         for job in controller.decide(known, view, work.facts(of: known, domain), at: .current()) {
             guard let group = known.first(where: job.isFor) else { continue }
-            start(work.subject(of: job, group), as: .volume(job), retry: job.retry) {
+            start(work.subject(of: job, group), as: .volume(job), retry: job.retry, pause: job.pause) {
                 try work.carryOut(job, group, view)
             }
         }

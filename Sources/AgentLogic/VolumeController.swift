@@ -33,12 +33,16 @@ package struct VolumeJob: Hashable, Sendable {
     package let volumes: [String]
     package let home: String
     package let epoch: UInt64
+    /// The longest pause of the group that the job may need.
+    package let pause: MonotonicTime.Duration
 
     init(_ kind: Kind, _ group: VolumeGroup) {
         self.kind = kind
         volumes = group.volumes
         home = group.home
         epoch = group.epoch
+        let seconds: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
+        pause = if case .renewCopies = kind { .seconds(seconds) } else { .seconds(0) }
     }
 
     /// Whether the job was decided for the group as it is.

@@ -384,6 +384,9 @@ final class Runner {
             guard let path = instances.orders(of: process) else {
                 throw RunnerFailure("it hasn't begun yet", fix: "")
             }
+            guard !FileBytes.isLocked(files.paths.pauseMark(of: process)) else {
+                throw RunnerFailure("it is paused for a snapshot", fix: "")
+            }
             let check = try RunningCheck(wanted, of: name.slot, process, at: path)
             let tokens = [check.connection, check.output].map { watch($0, as: .check(name)) }
             checks[name] = (check, tokens)

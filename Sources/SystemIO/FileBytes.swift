@@ -59,3 +59,12 @@ package enum FileBytes {
         return true
     }
 }
+
+extension FileBytes {
+    /// Whether a process holds an exclusive flock(2) on the file.
+    package static func isLocked(_ path: String) -> Bool {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        defer { if file >= 0 { close(file) } }
+        return file >= 0 && flock(file, LOCK_SH | LOCK_NB) < 0
+    }
+}

@@ -61,6 +61,7 @@ package struct AppliedMounts {
                 switch key {
                 case "copies": placement.data.copies = 1
                 case "takeover": placement.data.takesOver = false
+                case "pause": break
                 default: placement.data.backup = nil
                 }
             }

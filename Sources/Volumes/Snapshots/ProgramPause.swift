@@ -1,4 +1,4 @@
-// Stops the programs that write to some volumes, for less than a second.
+// Stops the programs that write to some volumes, for less than a second or than their `pause:`.
 //
 // Theory of operation
 //
@@ -11,25 +11,31 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import SystemIO
+import Workloads
 
 struct ProgramPause {
-    static let millisecondsMaximum = 900
+    /// Leaves a tenth of a second for the programs to go on.
+    static func milliseconds(within seconds: Int) -> Int { seconds * 1_000 - 100 }
 
     /// By `monotonicMilliseconds`.
     let deadline: Int
+    /// The holder locks these files, so that the runner lets the health checks rest.
+    private let marks: [String]
     private let holder: pid_t?
     private let stream: FramedStream
 
     /// Nil where some thread didn't stop in time.
-    init?(_ writers: VolumeWriters) throws {
+    init?(_ writers: VolumeWriters, seconds: Int, _ paths: MeshPaths) throws {
         guard FileStatus("/proc/self/task/\(getpid())/children") != nil else {
             throw CommandError(
                 "this kernel doesn't list the children of processes", fix: "use one with CONFIG_PROC_CHILDREN"
             )
         }
         let (own, other) = try FramedStream.pair()
-        (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.millisecondsMaximum)
-        holder = ChildProcess.fork { [deadline] in
+        (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.milliseconds(within: seconds))
+        marks = seconds > 1 ? writers.launches.map(paths.pauseMark) : []
+        holder = ChildProcess.fork { [deadline, marks] in
+            for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
             close(own.descriptor)
             ProgramPause.hold(writers, until: deadline, other)
         }
@@ -47,6 +53,7 @@ struct ProgramPause {
     func end() -> Bool {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
+        defer { for mark in marks { unlink(mark) } }
         return holder.map { ChildProcess.wait(for: $0, unknown: -1) } == 0
     }
 

@@ -14,8 +14,8 @@ import Workloads
 struct Snapshot {
     /// The programs can't be paused for long enough.
     static let tooBusy = CommandError(
-        "its files change faster than they can be read in a pause of one second",
-        fix: "try again at a quieter time")
+        "its files change faster than they can be read in its pause",
+        fix: "try again at a quieter time, or allow more than a second, as by pause: 30s")
 
     let store: SnapshotStore
     /// The moment that it shows.
@@ -43,6 +43,7 @@ struct Snapshot {
                     path: "\(paths.volumesDirectory)/\(volume)")
             }
             let worker = try ScanSession(into: store, of: roots)
+            worker.pauseSeconds = VolumeWriters(of: volumes, in: paths).pauseSeconds(paths)
             if store.purpose == .live {
                 liveReader = worker
                 isDraft = try !takeUnpaused(volumes, worker, paths)
@@ -66,7 +67,7 @@ struct Snapshot {
         if let overrun { throw overrun }
         guard let obstacle else { return nil }
         throw CommandError(
-            "its files are too many to be checked in a pause of one second, and \(obstacle.what)",
+            "its files are too many to be checked in its pause, and \(obstacle.what)",
             fix: obstacle.fix)
     }
 
@@ -102,7 +103,7 @@ struct Snapshot {
         let writers = VolumeWriters(of: volumes, in: paths)
         let begin = monotonicMilliseconds()
         defer { pauseMilliseconds = max(pauseMilliseconds, monotonicMilliseconds() - begin) }
-        guard let pause = try ProgramPause(writers) else { return false }
+        guard let pause = try ProgramPause(writers, seconds: worker.pauseSeconds, paths) else { return false }
         time = WallTime.current()
         let processes = Set(writers.processes())
         let outcome = Result { try worker.pass(writers, until: pause.deadline) }

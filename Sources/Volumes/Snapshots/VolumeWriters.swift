@@ -12,6 +12,7 @@ import Workloads
 package struct VolumeWriters: Equatable {
     /// The process ids of `mesh-launch`.
     package private(set) var launches: [pid_t] = []
+    private var workloads: Set<WorkloadName> = []
 
     /// - Parameters:
     ///   - volumes: as `NAMESPACE/NAME`.
@@ -44,10 +45,12 @@ package struct VolumeWriters: Equatable {
                     else { return false }
                     return origins.contains(where: FilePath.resolved(path).overlaps(path:))
                 }
+            // A launcher holds its lock for as long as it lives.
             if isAtOrigin || mounted.contains(where: volumes.contains),
-                VolumeWriters.isLocked(directory + "/launch")
+                FileBytes.isLocked(directory + "/launch")
             {
                 launches.append(pid_t(clamping: process))
+                workloads.insert(configuration.workload)
             }
         }
     }
@@ -59,11 +62,11 @@ package struct VolumeWriters: Equatable {
             ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
     }
 
-    /// A launcher holds this lock for as long as it lives.
-    private static func isLocked(_ path: String) -> Bool {
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        defer { if file >= 0 { close(file) } }
-        return file >= 0 && flock(file, LOCK_SH | LOCK_NB) < 0
+    /// The longest pause that all of them allow.
+    func pauseSeconds(_ paths: MeshPaths) -> Int {
+        Int(
+            workloads.map { StoredOrders.spec(of: $0, in: paths)?.placement.data.pauseSeconds ?? 1 }.min()
+                ?? 1)
     }
 
     /// The programs and all that they have started, without mesh's own processes.

@@ -186,6 +186,14 @@ extension ConfigurationKey {
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
         .single(
+            "pause", \.placement.data.pauseSeconds, .ofKeeping, example: "30s",
+            """
+            How long the program may be paused for a snapshot of its data, from 1s to 10m. Large files that keep changing need \
+            more than a second. Its health checks rest meanwhile.
+            """,
+            value: { .text("\($0)s") },
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.pauseSeconds(text) }),
+        .single(
             "takeover", \.placement.data.takesOver, .ofKeeping, example: "true",
             """
             Whether another host goes on by itself from the newest copy when the host with its data is lost. It needs \

@@ -81,6 +81,9 @@ extension MeshPaths {
     /// A random number that tells this machine from others that have had its name.
     package var machineFile: String { state + "/machine" }
 
+    /// While this file is locked, the programs of that launch are in a long pause for a snapshot.
+    package func pauseMark(of launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
+
     /// While this file exists, the directory of that volume holds frozen files, and no data (`GeneratedVolume`).
     ///
     /// - Parameter volume: as `NAMESPACE/NAME`.

@@ -39,6 +39,8 @@ package struct DataSettings: Hashable, Sendable {
     /// The machine that the home's name stood for; 0 where unknown. No other machine of that name begins a volume.
     package var homeMachine: UInt64 = 0
     package var exceptions = Exceptions()
+    /// The longest pause for a snapshot.
+    package var pauseSeconds: UInt64 = 1
 
     /// Whether the file asks for copies, backups or a takeover.
     package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
@@ -57,9 +59,20 @@ package struct DataSettings: Hashable, Sendable {
         return number
     }
 
+    package static func pauseSeconds(_ text: String) throws(ConfigurationError) -> UInt64 {
+        let seconds: UInt64 = try HealthCheck.duration(text).milliseconds / 1_000
+        guard (1...Limits.pauseSecondsMaximum).contains(seconds) else {
+            throw ConfigurationError(
+                "pause \"\(text)\" isn't between 1s and \(Limits.pauseSecondsMaximum)s",
+                fix: "write 30s, for example")
+        }
+        return seconds
+    }
+
     var item: CBOR {
+        let pause: [CBOR] = pauseSeconds == 1 ? [] : [.unsigned(pauseSeconds)]
         let more: [CBOR] =
-            homeMachine == 0 && exceptions == Exceptions()
+            homeMachine == 0 && exceptions == Exceptions() && pause.isEmpty
             ? []
             : [
                 .unsigned(homeMachine), .texts(exceptions.scratch), .texts(exceptions.shared),
@@ -68,7 +81,8 @@ package struct DataSettings: Hashable, Sendable {
         let takeover: [CBOR] =
             takesOver || leaseOrigin != nil || !more.isEmpty
             ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
-        return .array([.unsigned(copies), .unsigned(epoch), backup?.item ?? .null] + takeover + more)
+        let first: [CBOR] = [.unsigned(copies), .unsigned(epoch), backup?.item ?? .null]
+        return .array(first + takeover + more + pause)
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -84,6 +98,7 @@ package struct DataSettings: Hashable, Sendable {
         exceptions.scratch = try fields.texts(6)
         exceptions.shared = try fields.texts(7)
         exceptions.local = try fields.texts(8)
+        if fields.has(9) { pauseSeconds = try fields.unsigned(9, in: 1...Limits.pauseSecondsMaximum) }
     }
 }
 
@@ -109,4 +124,5 @@ package struct LeaseOrigin: Hashable, Sendable {
 
 extension Limits {
     package static let volumeCopiesMaximum: UInt64 = 5
+    package static let pauseSecondsMaximum: UInt64 = 600
 }

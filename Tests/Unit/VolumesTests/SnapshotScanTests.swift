@@ -334,7 +334,7 @@ struct BusyFileTests {
         let volume = try WatchedVolume { settings in
             settings.watchedNodesMinimum = .max
             // Every read takes too long, and every file keeps changing.
-            settings.pauseMilliseconds = 0
+            settings.pauseMilliseconds = { _ in 0 }
             settings.settlingNanoseconds = 1 << 50
             settings.makeClone = { source, target in
                 canClone

@@ -6,6 +6,8 @@
 
 import Glibc
 import HostSupport
+import Primitives
+import Workloads
 
 struct PauseForecast {
     /// The limit of a pause.
@@ -40,8 +42,10 @@ struct PauseForecast {
         let rest = total(besides: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }
         return CommandError(
-            "a pause would take \(Amount.duration(milliseconds: rest)), and may take one second: "
+            "a pause would take \(Amount.duration(milliseconds: rest)), and may take \(milliseconds / 1_000 + 1)s: "
                 + "\(slowest.name) keeps changing, and takes \(Amount.duration(milliseconds: slowest.milliseconds)) to read",
-            fix: "try again at a quieter time, or keep the volume and mesh's state on one XFS or Btrfs")
+            fix:
+                "allow it by pause: \(min(Int(Limits.pauseSecondsMaximum), rest / 500 + 1))s, or keep the volume and mesh's state on one XFS or Btrfs"
+        )
     }
 }

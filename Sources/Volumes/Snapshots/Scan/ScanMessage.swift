@@ -31,6 +31,7 @@ enum ScanMessage: Equatable {
                 [
                     .unsigned(1), numbers(pass.mapped), pass.open.map { numbers($0) } ?? .null,
                     pass.deadline.map { .unsigned(UInt64($0)) } ?? .null, .bool(pass.isThorough),
+                    .unsigned(UInt64(pass.pauseSeconds)),
                 ]
             case .save: [.unsigned(2)]
             case .read(let node, let blocks): [.unsigned(3), .unsigned(node), numbers(blocks)]
@@ -63,7 +64,8 @@ enum ScanMessage: Equatable {
             self = .pass(
                 SnapshotScan.Pass(
                     mapped: Set(try numbers(0)), open: (try? numbers(1)).map { Set($0) },
-                    deadline: fields[2]?.asUnsigned.map { Int(clamping: $0) }, isThorough: fields.isTrue(3)))
+                    deadline: fields[2]?.asUnsigned.map { Int(clamping: $0) }, isThorough: fields.isTrue(3),
+                    pauseSeconds: Int(try fields.unsigned(4, below: 1 << 20))))
         case 2: self = .save
         case 3: self = try .read(node: fields.unsigned(0), blocks: numbers(1))
         case 4:

@@ -11,6 +11,8 @@ final class ScanSession {
     private(set) var obstacle: CommandError?
     /// The reason why a pause would be in vain now.
     private(set) var overrun: CommandError?
+    /// The longest pause that the programs allow.
+    var pauseSeconds = 1
     private var isWatching = false
     private var isSaved = false
     private var stream = FramedStream(descriptor: -1)
@@ -84,7 +86,7 @@ final class ScanSession {
         let pass = SnapshotScan.Pass(
             mapped: writers.mappedFiles(),
             open: isWatching ? OpenFiles.written(by: writers.processes()) : nil,
-            deadline: deadline, isThorough: writers.launches.isEmpty)
+            deadline: deadline, isThorough: writers.launches.isEmpty, pauseSeconds: pauseSeconds)
         guard case .state(let outcome, _, _, _) = try ask(.pass(pass)) else { throw ScanSession.ended }
         return outcome
     }

@@ -29,6 +29,8 @@ final class SnapshotScan {
         var deadline: Int?
         /// Visits every name, whatever the watches say.
         var isThorough = false
+        /// The limit of the pause that may follow.
+        var pauseSeconds = 1
     }
 
     struct Settings {
@@ -41,7 +43,7 @@ final class SnapshotScan {
         var trustMilliseconds = 3_600_000
         /// The age from which a change time proves that a file is unchanged. A write that is under way has set it already.
         var settlingNanoseconds: UInt64 = 1_000_000_000
-        var pauseMilliseconds = ProgramPause.millisecondsMaximum
+        var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.milliseconds
         var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
     }
 
@@ -85,7 +87,7 @@ final class SnapshotScan {
         self.settings = settings
         tree = ScannedTree(in: directory)
         content = ScannedContent(of: tree.index, makeClone: settings.makeClone)
-        forecast = PauseForecast(limit: settings.pauseMilliseconds)
+        forecast = PauseForecast(limit: settings.pauseMilliseconds(1))
     }
 
     /// Whether the next pass uses watches, and so needs to know the open files.
@@ -103,7 +105,9 @@ final class SnapshotScan {
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
         try tree.open()
         try content.copyClones(step)
-        if pass.deadline == nil { forecast = PauseForecast(limit: settings.pauseMilliseconds) }
+        if pass.deadline == nil {
+            forecast = PauseForecast(limit: settings.pauseMilliseconds(pass.pauseSeconds))
+        }
         do {
             if try !prepare() || !visitChanges() { try visitAll() }
         } catch let found as DirectoryWatch.Obstacle {

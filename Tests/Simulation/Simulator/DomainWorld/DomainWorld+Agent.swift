@@ -15,7 +15,7 @@ extension DomainWorld {
         let local: VolumeController.Local = facts(of: host)
         let clock: MonotonicTime = defect == .neverRetries ? MonotonicTime(nanoseconds: 0) : scheduleTime
         for job in host.memory.controller.decide(groups, view, local, at: now) {
-            guard host.isUp, host.memory.schedule.begin(job, retry: job.retry, at: clock),
+            guard host.isUp, host.memory.schedule.begin(job, retry: job.retry, pause: job.pause, at: clock),
                 let group = groups.first(where: job.isFor)
             else { continue }
             trace(host, "begins \(job.kind) in epoch \(job.epoch)")
