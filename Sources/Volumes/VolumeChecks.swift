@@ -71,8 +71,10 @@ package enum VolumeChecks {
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
         guard ages.count + 1 < group.copies || !trouble.isEmpty else { return .ok("copies", text) }
-        return .note(
-            "copies", text, fix: trouble.isEmpty ? "they need further hosts that may run it" : trouble)
+        if !trouble.isEmpty { return .bad("copies", text, fix: trouble) }
+        return hostStatuses.count(where: group.fits) < group.copies
+            ? .bad("copies", text, fix: "they need further hosts that may run it")
+            : .note("copies", text, fix: "the next one is on its way")
     }
 
     private static func backups(_ group: VolumeGroup, _ noted: VolumeRecord.Backups, _ paths: MeshPaths)

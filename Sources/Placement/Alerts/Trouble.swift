@@ -6,7 +6,8 @@ import Primitives
 package struct Trouble: Hashable, Sendable {
     package enum Kind: String, Sendable, CaseIterable {
         case hostLost = "host-lost"
-        case unhealthy, restarting, failed, disk, memory, backup, certificate
+        case unhealthy, restarting, failed, disk, memory, backup, certificate, copy
+        case setAside = "set-aside"
 
         package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
     }
@@ -38,6 +39,8 @@ package struct Trouble: Hashable, Sendable {
         case .disk: "the disk of \(host) is nearly full"
         case .memory: "\(host) is short of memory"
         case .backup: "the backup of \(name) is late"
+        case .copy: "the copy of \(name) is late"
+        case .setAside: "a copy is set aside as \(name)"
         case .certificate: "the certificate of \(name) is ending"
         }
     }

@@ -1,4 +1,4 @@
-// This host's troubles: those of its services, and those of its disk, memory, backups and certificates.
+// This host's troubles: those of its services, and those of its disk, memory, copies, backups and certificates.
 
 import Identity
 import Placement
@@ -10,6 +10,7 @@ struct HostTroubles {
     var services: ServiceTroubles
     private let paths: MeshPaths
     private var others: [Trouble]
+    private var copies = CopyTroubles()
     private var memory = PressureWatch()
 
     /// - Parameter known: those that the former runner had found.
@@ -25,7 +26,10 @@ struct HostTroubles {
     mutating func look(
         as host: String, _ placings: [Placing], at now: MonotonicTime
     ) -> [(trouble: Trouble, isOver: Bool)] {
-        let found = room(host, at: now) + backups(host, placings) + certificates(host, placings)
+        var found = room(host, at: now) + backups(host, placings) + certificates(host, placings)
+        for placing in placings where placing.scope == .domain {
+            found += copies.look(as: host, Array(placing.works.values), placing.facts, known: others, at: now)
+        }
         // A trouble keeps the figures of its beginning.
         let former = others
         let keys = Set(found.map(\.key))
