@@ -136,9 +136,8 @@ package struct ManifestPlan {
             findings += reader.findings
         }
         guard !isRefused else { return }
-        if let ordinal, !isFirst, object.kind == .statefulSet,
-            object.spec?["podManagementPolicy"]?.text != "Parallel"
-        {
+        let isParallel: Bool = object.spec?["podManagementPolicy"]?.text == "Parallel"
+        if let ordinal, !isFirst, object.kind == .statefulSet, !isParallel {
             let before = object.name + "-\(ordinal - 1)"
             if let before = try? WorkloadName(namespace: name.namespace, name: before) {
                 reader.configuration.needs.append(
@@ -154,6 +153,9 @@ package struct ManifestPlan {
                 hostName: ordinal != nil ? name.name : object.pod?["spec"]?["hostname"]?.text,
                 subdomain: object.spec?["serviceName"]?.text ?? object.pod?["spec"]?["subdomain"]?.text))
         workloads.append(reader.workload)
+        if object.kind == .statefulSet, isParallel {
+            workloads[workloads.count - 1].parallelSet = "\(name.namespace)/\(object.name)"
+        }
         files += reader.files.filter { !files.contains($0) }
     }
 

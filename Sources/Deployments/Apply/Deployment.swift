@@ -27,6 +27,8 @@ package struct Deployment {
         var wasDown = false
         /// Whether the data of a bind is known to be on its home, so that no other host can stand in.
         var hasOrigin = false
+        /// The StatefulSet whose other members have to run while this one restarts.
+        var set: String?
 
         var subject: PlacementOrder.Subject { .run(spec, isStopped: false, turn: turn) }
         var name: WorkloadName { spec.workload }
@@ -216,6 +218,8 @@ package struct Deployment {
         step.wasDown = old == nil || isStopped
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         if let old, change.needsStart, !step.isPortRelay { step.fallback = try fallback(of: step, to: old) }
+        // A member that is down has nothing to wait for, and may be what the others need to become ready.
+        if step.fallback != nil { step.set = applied.compose?.parallelSet }
         return step
     }
 
@@ -264,15 +268,24 @@ package struct Deployment {
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             let before = try processes()
             // This host's own runner also starts again what has ended.
-            for step in part where !step.isSame || step.scope == .host {
+            for step in part where step.set == nil && (!step.isSame || step.scope == .host) {
                 try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
             }
             // Beside a gateway a port relay runs on hosts of earlier releases alone, which aren't waited for.
             let replaced = steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay)
             for step in part where !replaced.contains(step.name) {
-                if let hosts = hosts[step.scope] {
-                    try report(step, hosts, before[step.name] ?? [], &outcomes)
+                guard let hosts = hosts[step.scope] else { continue }
+                if let set = step.set {
+                    if let failed = part.first(where: { $0.set == set && outcomes.failed.contains($0.name) })
+                    {
+                        outcomes.fail(
+                            step.name, "isn't changed, since the change of \(failed.name) has failed",
+                            fix: "mend that, and apply it again")
+                        continue
+                    }
+                    try hosts.send(step.subject, fallback: step.fallback)
                 }
+                try report(step, hosts, before[step.name] ?? [], &outcomes)
             }
         }
     }

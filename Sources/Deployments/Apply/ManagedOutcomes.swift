@@ -9,6 +9,7 @@ import Workloads
 package struct ManagedOutcomes {
     /// See `ReservedNamespace`.
     package var intruders: Set<WorkloadName> = []
+    private(set) var failed: Set<WorkloadName> = []
     private var lines: [String] = []
     private var failures: [String] = []
     private var members: [JSON] = []
@@ -53,6 +54,7 @@ package struct ManagedOutcomes {
     }
 
     package mutating func fail(_ workload: WorkloadName, _ what: String, fix: String) {
+        failed.insert(workload)
         failures.append("mesh: \(workload) \(Table.visible(what)); \(fix)\n")
         members.append(
             .object([
