@@ -150,7 +150,7 @@ final class HostAgent {
         var hasher = Hasher()
         hasher.combine(try domain.placed().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
-        start("frozen files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+        start("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             if let domain = DomainHosts.ofVolumes(paths) { try FrozenOrders.disarm(domain) }
             try FrozenOrders.setDirectoriesAside(paths)
         }

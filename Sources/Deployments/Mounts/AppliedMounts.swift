@@ -1,9 +1,8 @@
-// Gathers what `MountRoles` needs to know of this host and its domain, and writes the roles into the specs.
+// Asks `MountRoles` for the applied workloads, and writes the roles into their specs.
 
 import AgentLogic
 import Applications
 import ConfigFiles
-import Glibc
 import HostClient
 import HostSupport
 import Identity
@@ -27,7 +26,8 @@ package struct AppliedMounts {
         let namespaces = Set(
             workloads.filter { !$0.configuration.images.isEmpty }.map(\.spec.workload.namespace))
         guard !namespaces.isEmpty else { return }
-        var surroundings: MountRoles.Surroundings = AppliedMounts.surroundings(paths)
+        let hosts: [HostStatus] = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
+        var surroundings = MountRoles.Surroundings(hosts, paths)
         for namespace in namespaces.sorted() {
             let indices: [Int] = workloads.indices.filter {
                 workloads[$0].spec.workload.namespace == namespace
@@ -49,7 +49,12 @@ package struct AppliedMounts {
     }
 
     private static func take(_ mounts: [Mount], into workload: inout AppliedWorkload) {
-        workload.spec.mounts = mounts.filter(\.isStated)
+        // Other hosts can't tell that a path is a socket or a device here, and would take it for data.
+        workload.spec.mounts = mounts.filter { mount in
+            mount.isStated
+                || mount.role == .host && !mount.isReadOnly
+                    && !MountRoles.isOfHost(mount.path ?? "/", isReadOnly: false)
+        }
         var placement: PlacementSettings = workload.spec.placement
         let isSingleWriter: Bool =
             placement.count == .number(1) && placement.range == nil
@@ -78,31 +83,5 @@ package struct AppliedMounts {
                 of: image.name, workload.spec.images)
         }
         return service
-    }
-
-    private static func surroundings(_ paths: MeshPaths) -> MountRoles.Surroundings {
-        var surroundings = MountRoles.Surroundings()
-        surroundings.stateDirectory = paths.state
-        surroundings.standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
-        let hosts: [HostStatus] = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
-        for host in hosts {
-            for slot in host.assignments.keys {
-                surroundings.running[slot.workload, default: []].insert(host.host)
-            }
-        }
-        surroundings.movesAll = hosts.allSatisfy { $0.details.lineages != nil }
-        surroundings.kind = { path in
-            var status = stat()
-            guard stat(path, &status) == 0 else { return .missing }
-            let type: mode_t = status.st_mode & S_IFMT
-            return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
-        }
-        var resolved: [String: String] = [:]
-        surroundings.resolve = { path in
-            let real: String = resolved[path] ?? FilePath.resolved(path)
-            resolved[path] = real
-            return real
-        }
-        return surroundings
     }
 }

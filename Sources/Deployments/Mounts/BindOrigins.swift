@@ -61,11 +61,13 @@ struct BindOrigins {
         missing = MissingPaths(absent.sorted(), view, paths)
         var found: [String: Mount.Origin?] = [:]
         // A directory with files decides its group's home, and an empty one follows.
-        for isFilled in [true, false] {
+        // A reader may have run on another host than the writer, beside a stale directory.
+        for (isReadOnly, isFilled) in [(false, true), (false, false), (true, true), (true, false)] {
             for (index, workload) in workloads.enumerated() {
                 for (number, mount) in workload.spec.mounts.enumerated()
                 where mount.isRedirected || mount.isFixed {
-                    guard hasContent(mount, of: workload.spec) == isFilled else { continue }
+                    guard mount.isReadOnly == isReadOnly, hasContent(mount, of: workload.spec) == isFilled
+                    else { continue }
                     let key: String =
                         mount.isFixed
                         ? "\(workload.spec.workload) \(number)" : workload.spec.title(ofVolume: mount.volume)

@@ -2,6 +2,7 @@ import Agent
 import ArgumentParser
 import Glibc
 import HostSupport
+import Volumes
 
 struct Upgrade: Command {
     static let configuration = CommandConfiguration(
@@ -53,9 +54,11 @@ struct Upgrade: Command {
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.makePlans()
+        let pins: String = PinnedOrders.notes(options.directories.paths).map { Table.visible($0) + "\n" }
+            .joined()
         if !plan { try upgrade.carryOut() }
         return CommandOutput(
             text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isWhole ? 0 : 1,
-            warning: upgrade.notes.map { Table.visible("mesh: \($0)") + "\n" }.joined())
+            warning: pins + upgrade.notes.map { Table.visible("mesh: \($0)") + "\n" }.joined())
     }
 }

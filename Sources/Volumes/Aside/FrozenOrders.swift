@@ -58,23 +58,26 @@ package enum FrozenOrders {
         return next
     }
 
-    /// Signs the domain's affected orders again, as far as this host's key permits.
+    /// Signs the domain's affected orders and its `PinnedOrders` again, as far as this host's key permits.
     package static func disarm(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
         let works = try hosts.placed().works
         let statuses = try hosts.all().map(\.hostStatus)
-        func disarmed(_ order: PlacementOrder) -> PlacementOrder {
+        let pinned: (WorkloadSpec) -> WorkloadSpec = try PinnedOrders.pinning(hosts)
+        func disarmed(_ order: PlacementOrder, then change: (WorkloadSpec) -> WorkloadSpec = { $0 })
+            -> PlacementOrder
+        {
             guard case .run(let spec, let isStopped, let turn) = order.subject else { return order }
             var next = order
             next.subject = .run(
-                self.disarmed(spec, among: works, on: statuses), isStopped: isStopped, turn: turn)
+                change(self.disarmed(spec, among: works, on: statuses)), isStopped: isStopped, turn: turn)
             return next
         }
         for name in works.map(\.workload) where hosts.mayOperate(name) {
             guard let order = try hosts.order(of: name), !order.isPause, order.spec?.isOutline == false else {
                 continue
             }
-            let next = disarmed(order)
+            let next = disarmed(order, then: pinned)
             let former = try hosts.order(of: name, former: true) ?? order
             if next != order { _ = try hosts.ask(.place(key.signedAgain(next))) }
             // The runner has taken the replaced order for the former one. A rollback or a fallback needs the true one.

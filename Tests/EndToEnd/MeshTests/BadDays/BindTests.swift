@@ -116,4 +116,45 @@ struct BindTests {
             await a.stopHard()
         }
     }
+
+    @Test(
+        "an upgrade ties services of 0.2.0 to their data without a restart, and the next apply lets the data move"
+    )
+    func released() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            for host in hosts { try await host.installSecondRelease() }
+            let (a, b) = (hosts[0], hosts[1])
+            try await a.type("apply", try a.sleeper("idle"))
+            let site = try await DataHosts(hosts)
+            let project =
+                "services:\n  db: {\(DataHosts.idle), volumes: ['/srv/db:/data']}\n  cache: {\(DataHosts.declaring)}"
+            for host in hosts { try await site.shell(host, "mkdir /srv/db; echo \(host.name) >/srv/db/rows") }
+            try await site.type(a, "hosts", "cordon", "a")
+            try await site.apply(project, on: a)
+            try await site.type(a, "hosts", "uncordon", "a")
+            for service in ["db", "cache"] { try await site.inside(service, "echo 1 >>/data/rows", from: a) }
+            let launches = try await b.launchers().filter { $0.key.hasPrefix("p/") }
+            #expect(launches.count == 2)
+
+            try await a.install(try Executables.directory.get())
+            #expect(
+                try await site.type(a, "upgrade", "--local", "--plan").contains(
+                    "p/db stays on b with /srv/db"))
+            try await a.upgrade()
+            try await eventually("the orders to name b", within: DataHosts.slow) {
+                try await !site.type(a, "upgrade", "--local", "--plan").contains("stays on b")
+            }
+            #expect(try await site.outcome(a, ["hosts", "drain", "b"]).ending == .exited(1))
+            try await site.type(a, "hosts", "uncordon", "b")
+            try await b.upgrade()
+            try await site.awaitAll()
+            try await site.apply(project, on: a)
+            #expect(try await b.launchers().filter { $0.key.hasPrefix("p/") } == launches)
+
+            try await site.type(a, "hosts", "drain", "b")
+            #expect(try await site.inside("db", "echo $(busybox cat /data/rows)", from: a) == "b 1")
+            #expect(try await site.inside("cache", "busybox cat /data/rows", from: a) == "1")
+            #expect(try await site.shell(a, "cat /srv/db/rows") == "a")
+        }
+    }
 }

@@ -1,0 +1,35 @@
+// Gathers what `MountRoles` needs to know of this host and its domain.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+extension MountRoles.Surroundings {
+    package init(_ hosts: [HostStatus], _ paths: MeshPaths) {
+        self.init()
+        stateDirectory = paths.state
+        standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
+        for host in hosts {
+            for slot in host.assignments.keys {
+                running[slot.workload, default: []].insert(host.host)
+            }
+        }
+        movesAll = hosts.allSatisfy { $0.details.lineages != nil }
+        kind = { path in
+            var status = stat()
+            guard stat(path, &status) == 0 else { return .missing }
+            let type: mode_t = status.st_mode & S_IFMT
+            return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
+        }
+        var resolved: [String: String] = [:]
+        resolve = { path in
+            let real: String = resolved[path] ?? FilePath.resolved(path)
+            resolved[path] = real
+            return real
+        }
+    }
+}
