@@ -29,6 +29,7 @@ struct AppliedFiles {
     private(set) var gaps: [FileNote] = []
 
     private(set) var mounts = AppliedMounts()
+    private var dataWarnings: [String] = []
     private let trustDomain: String?
     private let searchPath: String
 
@@ -269,9 +270,14 @@ struct AppliedFiles {
     /// Gives each spec the settings that have no effect. Those of a compose file stand in all its services.
     mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
         let found = IgnoredSettings.gaps(in: workloads, isInDomain: isInDomain, paths)
+        let data = DataWarnings(workloads, paths)
+        dataWarnings = data.lines
         let misplaced = compose?.ignoredSettings.map(\.error) ?? []
         for (index, workload) in workloads.enumerated() {
-            let own = found[workload.spec.workload] ?? []
+            var own: [ConfigurationError] = found[workload.spec.workload] ?? []
+            if let compose, workload.spec.source == compose.source {
+                own += data.missingExternalVolumes(of: workload, in: compose.plan.project)
+            }
             gaps += own.map {
                 FileNote(
                     workload.compose?.line ?? 1, $0, file: workload.compose?.file ?? workload.spec.source)
@@ -284,7 +290,7 @@ struct AppliedFiles {
     /// A line for each ignored setting.
     var warnings: [String] {
         ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
-            + mounts.warnings(dataSettings)
+            + mounts.warnings(dataSettings) + dataWarnings
     }
 
     private static func realPath(_ path: String) throws(CommandError) -> String {

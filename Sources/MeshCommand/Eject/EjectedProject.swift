@@ -113,6 +113,14 @@ struct EjectedProject {
             guard try mayGather(title, group) else { return }
             volume.move = group
         } else if FileStatus(volume.directory) == nil {
+            if !isLocal,
+                let host = try domain?.all().first(where: { $0.hostStatus.volumes.contains(title) })?
+                    .hostStatus.host
+            {
+                throw CommandError(
+                    "\(title) is on \(host), and no service is left that could bring it here",
+                    fix: "type this on \(host), or mesh apply first")
+            }
             return notes.append("this host has no data of \(title), so docker gets none")
         }
         volumes.append(volume)

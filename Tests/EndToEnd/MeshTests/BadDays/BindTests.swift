@@ -1,6 +1,7 @@
 // Binds and the volumes of images are data like named volumes, and a user's directory is never deleted or overwritten.
 
 import Foundation
+import Glibc
 import Testing
 
 @Suite("Data in binds and in the volumes of images", .scheduled(.long))
@@ -155,6 +156,39 @@ struct BindTests {
             #expect(try await site.inside("db", "echo $(busybox cat /data/rows)", from: a) == "b 1")
             #expect(try await site.inside("cache", "busybox cat /data/rows", from: a) == "1")
             #expect(try await site.shell(a, "cat /srv/db/rows") == "a")
+        }
+    }
+
+    @Test("a bind that is too large, a missing external volume and a renamed one are told")
+    func warnings() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let disk = a.mesh.state + "/volumes"
+            try await a.succeed(["mkdir", "-p", "-m", "700", a.mesh.state, disk])
+            try await a.succeed(["mount", "-t", "tmpfs", "-o", "size=4m,mode=700", "mesh-test", disk])
+            defer { umount2(disk, Int32(MNT_DETACH)) }
+            let site = try await DataHosts(hosts)
+            try await site.shell(a, "mkdir /srv/films; head -c 5000000 /dev/urandom >/srv/films/one")
+            let project = """
+                x-mesh: {copies: 2}
+                volumes: {old: {external: true}, new: {}}
+                services:
+                  db: {\(DataHosts.idle), volumes: ['old:/db', '/srv/films:/films']}
+                """
+            let first = try await site.apply(project, on: a)
+            #expect(first.contains("list /srv/films in local: or shared:"), "\(first)")
+            #expect(first.contains("the external volume p/old was on no host"), "\(first)")
+            let findings = try JSON(parsing: try await a.mesh("check", "--json").output)["findings"].list
+            for text in ["external volume p/old", "p/db: none yet"] {
+                #expect(
+                    findings.first { $0["text"].text?.contains(text) == true }?["state"].text == "bad",
+                    "\(findings)")
+            }
+            let second = try await site.apply(project.replacingOccurrences(of: "'old:", with: "'new:"), on: a)
+            #expect(
+                second.contains("p/new begins empty; the data that p/db had at /db stays in p/old"),
+                "\(second)")
+            await a.stopHard()
         }
     }
 }

@@ -1,0 +1,111 @@
+// The warnings of `mesh plan` and `mesh apply` about volumes that are about to begin empty, and binds too large for a snapshot.
+
+import AgentLogic
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import SystemIO
+import Volumes
+import Workloads
+
+package struct DataWarnings {
+    /// Adding up a large library would take minutes.
+    private static let countingMilliseconds = 5_000
+
+    private let workloads: [AppliedWorkload]
+    private let paths: MeshPaths
+    /// The volumes that any host has, or has a copy of.
+    private var stored: Set<String> = []
+    private var standing: [WorkloadName: WorkloadSpec] = [:]
+
+    package init(_ workloads: [AppliedWorkload], _ paths: MeshPaths) {
+        self.workloads = workloads.filter { !$0.dataVolumes.isEmpty }
+        self.paths = paths
+        guard !self.workloads.isEmpty else { return }
+        standing = StoredOrders.specs(in: paths)
+        stored = Set(ManagedVolume.all(in: paths).map(\.title))
+        for host in (try? DomainHosts.ofVolumes(paths)?.all()) ?? [] {
+            stored.formUnion(
+                host.hostStatus.volumes + host.hostStatus.details.volumeRecords.flatMap(\.volumes))
+        }
+    }
+
+    /// docker refuses such a file. Earlier releases ran it, so it runs, and fails `mesh check` until it is applied again.
+    package func missingExternalVolumes(of workload: AppliedWorkload, in project: ComposeProject)
+        -> [ConfigurationError]
+    {
+        project.namedVolumes.filter(\.isExternal).map { workload.spec.title(ofVolume: $0.meshName) }
+            .filter { workload.dataVolumes.contains($0) && !stored.contains($0) }.map {
+                ConfigurationError(
+                    "the external volume \($0) was on no host, and begins empty",
+                    fix:
+                        "stop its services, fill it by mesh volume restore \($0) FILE, and apply the file again"
+                )
+            }
+    }
+
+    package var lines: [String] { Set(workloads.flatMap(renamedVolumes)).sorted() + largeBinds }
+
+    /// A new name of a volume, or of its project's directory, means a new volume.
+    private func renamedVolumes(of workload: AppliedWorkload) -> [String] {
+        let name: WorkloadName = workload.spec.workload
+        let former: WorkloadSpec? =
+            standing[name]
+            ?? standing.sorted { $0.key < $1.key }.map(\.value).first {
+                $0.workload.name == name.name && $0.imageNames == workload.configuration.images.map(\.name)
+                    && FileStatus($0.source) == nil
+            }
+        guard let former, let before = former.typed?.image.volumes else { return [] }
+        return workload.configuration.image.volumes.compactMap { volume in
+            guard case .named(let new) = volume.source,
+                case .named(let old)? = before.first(where: { $0.target == volume.target })?.source,
+                case (let title, let formerTitle) = (
+                    workload.spec.title(ofVolume: new), former.title(ofVolume: old)
+                ),
+                workload.dataVolumes.contains(title), !stored.contains(title), stored.contains(formerTitle)
+            else { return nil }
+            return
+                "note: \(title) begins empty; the data that \(former.workload) had at \(volume.target) stays in \(formerTitle)"
+        }
+    }
+
+    /// Only binds that are new to their protection are measured. A failing copy or backup tells of the others.
+    private var largeBinds: [String] {
+        let protected: [String] = standing.values.filter(\.placement.data.isProtected).flatMap(\.volumes)
+        let roots: [String] = workloads.map(\.spec).filter(\.placement.data.isProtected).flatMap { spec in
+            spec.mounts.filter { $0.role == .data && !protected.contains(spec.title(ofVolume: $0.volume)) }
+                .compactMap(\.origin?.path)
+        }
+        guard !roots.isEmpty,
+            let room = [paths.volumesDirectory, paths.state].lazy.compactMap(DiskSpace.room).first
+        else { return [] }
+        let share: Int = DataWarnings.countingMilliseconds / Set(roots).count
+        let sizes: [(path: String, bytes: Int)] = Set(roots).sorted().map {
+            ($0, DataWarnings.bytes(in: $0, until: monotonicMilliseconds() + share))
+        }
+        let total: Int = sizes.reduce(0) { $0 + $1.bytes }
+        guard total > max(0, room), let largest = sizes.max(by: { $0.bytes < $1.bytes }) else { return [] }
+        return [
+            "warning: copies and backups need a snapshot of at least \(Amount.bytes(total)), and \(paths.volumesDirectory) has room for"
+                + " \(Amount.bytes(max(0, room))); make room, or list \(largest.path) in local: or shared:"
+        ]
+    }
+
+    private static func bytes(in root: String, until deadline: Int) -> Int {
+        var (rest, bytes): ([String], Int) = ([FilePath.resolved(root)], 0)
+        var linked: Set<ino_t> = []
+        while let path = rest.popLast(), monotonicMilliseconds() < deadline {
+            var status = stat()
+            guard lstat(path, &status) == 0 else { continue }
+            if status.st_mode & S_IFMT == S_IFDIR {
+                rest += FileBytes.names(in: path).map { "\(path)/\($0)" }
+            } else if status.st_nlink == 1 || linked.insert(status.st_ino).inserted {
+                bytes += Int(status.st_blocks) * 512
+            }
+        }
+        return bytes
+    }
+}
