@@ -13,7 +13,7 @@ let optimized: [SwiftSetting] = [
     .unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))
 ]
 
-/// For the modules in which simulations and fuzzers spend their time. Only `Scripts/build-debug --optimized` optimizes them.
+/// For the modules in which simulations and fuzzers spend their time. Only MESH_BUILD_OPTIMIZED=1 optimizes them.
 let simulated: [SwiftSetting] = Context.environment["MESH_BUILD_OPTIMIZED"] == "1" ? optimized : []
 
 /// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
