@@ -60,7 +60,7 @@ package struct DataSettings: Hashable, Sendable {
     }
 
     package static func pauseSeconds(_ text: String) throws(ConfigurationError) -> UInt64 {
-        let seconds: UInt64 = try HealthCheck.duration(text).milliseconds / 1_000
+        let seconds: UInt64 = try ConfigurationGrammar.duration(text).milliseconds / 1_000
         guard (1...Limits.pauseSecondsMaximum).contains(seconds) else {
             throw ConfigurationError(
                 "pause \"\(text)\" isn't between 1s and \(Limits.pauseSecondsMaximum)s",

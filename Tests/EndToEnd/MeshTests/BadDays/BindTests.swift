@@ -49,6 +49,9 @@ struct BindTests {
             #expect(try await site.inside("db", Self.read, from: a) == "1 2 1 2 1 2")
             #expect(try await site.inside("web", "echo $(busybox cat /sub/rows)", from: a) == "1 2")
             #expect(try await site.shell(a, "echo $(cat data/rows app.conf /srv/media/rows)") == "1 1 1")
+            #expect(try await site.type(b, "run", "p/db", "sh", "-c", Self.read).hasPrefix("1 2 1 2 1 2"))
+            let stale = try await site.outcome(a, ["run", "p/db", "sh", "-c", Self.read])
+            #expect(!stale.isSuccess || stale.line == "1 2 1 2 1 2", "\(stale)")
             #expect(try await site.shell(b, "cat /srv/media/rows") == "other")
             try await eventually("the unused directory to be told") {
                 try await site.type(a, "volume", "list").contains("/srv/media on a is out of use")

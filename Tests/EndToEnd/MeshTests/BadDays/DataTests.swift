@@ -167,7 +167,7 @@ struct DataTests {
     /// - Returns: the directory in which it acknowledges rows.
     private func startLedger(on host: Host, copies: Int) async throws -> String {
         let out = try NetworkShare.directory()
-        try await succeed(host, "image", "import", try await Ledger.image(host.mesh), "ledger")
+        try await succeed(host, "image", "import", try await Ledger.image(host.mesh, rests: true), "ledger")
         let file = try host.mesh.write(
             """
             name: bank

@@ -28,7 +28,7 @@ struct LedgerHosts {
         self.hosts = hosts
         let first = hosts[0]
         out = try NetworkShare.directory()
-        let image = try await Ledger.image(first.mesh)
+        let image = try await Ledger.image(first.mesh, rests: true)
         try first.mesh.write(Self.program, to: out + "/program")
         try first.mesh.write(
             """

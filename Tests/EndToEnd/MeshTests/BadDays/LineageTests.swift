@@ -81,8 +81,10 @@ struct LineageTests {
     func takeover() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let site = try await DataHosts(hosts)
-            try await site.apply(project("takeover: yes", "data"), on: hosts[0])
-            try await site.inside("db", "echo 1 >/db/rows", from: hosts[0])
+            let both = project("takeover: yes", "data").replacingOccurrences(
+                of: ":/db'", with: ":/db', './files:/files'")
+            try await site.apply(both, on: hosts[0])
+            try await site.inside("db", "echo 1 >/db/rows; echo 2 >/files/rows", from: hosts[0])
             let home = try await site.home(of: "db", hosts[0])
             let holder = try await site.copy("db", from: home)
             try await eventually("a takeover to be ready", within: DataHosts.slow) {
@@ -92,6 +94,7 @@ struct LineageTests {
             try await site.shell(home, "rm -r \(home.mesh.state)/volumes")
             try await home.boot()
             #expect(try await site.inside("db", Self.read, from: holder) == "1")
+            #expect(try await site.inside("db", "busybox cat /files/rows", from: holder) == "2")
             #expect(try await site.home(of: "db", holder).name == holder.name)
         }
     }

@@ -63,7 +63,9 @@ struct ResticTests {
                 try #require(applied.isSuccess, "\(applied)")
                 return applied
             }
-            #expect(try await type("image", "import", try await Ledger.image(mesh), "ledger").isSuccess)
+            #expect(
+                try await type("image", "import", try await Ledger.image(mesh, rests: true), "ledger")
+                    .isSuccess)
             let key = try #require(
                 printedKey(try await apply("keep: 1, before: 'echo >/live; echo poison >/srv/dump'")))
             let failed = try await awaited("the trial to fail", within: Self.slow) { () -> JSON? in
@@ -150,7 +152,7 @@ struct ResticTests {
             let disk = guest.mesh.state + "/volumes"
             try await mountSmallDisk(at: disk, on: guest)
             defer { umount2(disk, Int32(MNT_DETACH)) }
-            let image = try await Ledger.image(a.mesh)
+            let image = try await Ledger.image(a.mesh, rests: true)
             for host in [a, b, hosts[3]] {
                 try await data.succeed(host, "image", "import", host.receive(image), "ledger")
             }

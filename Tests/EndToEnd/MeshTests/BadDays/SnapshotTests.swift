@@ -178,4 +178,35 @@ struct SnapshotTests {
             }
         }
     }
+
+    @Test(
+        "a file that takes too long for a pause of one second is copied with pause:, while the health check rests"
+    )
+    func longPause() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let site = try await DataHosts(hosts)
+            let project = """
+                x-mesh: {pause: 5m}
+                services:
+                  db:
+                    image: box
+                    command: [sh, -c, "cd /db; busybox truncate -s 3G large; while busybox sleep 0.1; do echo 1 >>large; done"]
+                    stop_signal: SIGKILL
+                    healthcheck: {test: [CMD, busybox, sh, -c, "! busybox grep -qs 'tracing stop' /proc/*/status || echo >>/tmp/disturbed"], interval: 300ms}
+                    volumes: [./data:/db]
+                """
+            try await site.apply(project, on: a)
+            let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
+            let made = try JSON(
+                parsing: try await site.outcome(a, ["volume", "backup", "--json", volume, "db.tar"]).output)
+            print("PAUSE: \(made)")
+            #expect(made["consistent"].isTrue, "\(made)")
+            // One check may have begun just before the pause.
+            #expect(
+                ["0", "1"].contains(
+                    try await site.inside("db", "busybox cat /tmp/disturbed | busybox wc -l", from: a)))
+            await a.stopHard()
+        }
+    }
 }

@@ -4,7 +4,8 @@
 //
 //   After each step every writable mount gets a numbered row. A planned step must keep all rows. A step that loses the home's
 //   disk must keep those of the last copy, by the commands on the screen alone, and leave the later ones on some disk unless
-//   the walk itself has destroyed them. `MESH_WALK_SHAPES` names a file of other projects' shapes, and `MESH_WALKS` the seeds.
+//   the walk itself has destroyed them. Each service runs once, and the users' directories only grow, and only on a home.
+//   `MESH_WALK_SHAPES` names a file of other projects' shapes, and `MESH_WALKS` the seeds.
 
 import Foundation
 import Testing
@@ -50,6 +51,8 @@ private struct Walk {
     var story: [String] = []
     /// The rows that each file must have, by service and path.
     var rows: [String: [String: [Int]]] = [:]
+    /// The files in the users' directories of each host, by their inodes, which outlast a renaming.
+    var usersFiles: [String: [Int: String]] = [:]
     var number = 0
     var revision = 0
 
@@ -89,6 +92,7 @@ private struct Walk {
             story.append("\(step) \(service) from \(host.name)")
             try await take(step, service, from: host)
             try await write()
+            try await checkHosts()
         }
         for service in writers { try await site.copy(service, from: site.hosts[0]) }
     }
@@ -116,6 +120,36 @@ private struct Walk {
                 )
             }
         }
+    }
+
+    private mutating func checkHosts() async throws {
+        var running: [String] = []
+        for host in site.hosts {
+            let launches = try await host.launchers().keys
+            let own = writers.filter { launches.contains("p/\($0).1") }
+            running += own
+            var found: [Int: String] = [:]
+            for root in [host.mesh.work, host.outside("/srv")] {
+                for name in FileManager.default.subpaths(atPath: root) ?? [] where name.contains("/rows.") {
+                    let path = "\(root)/\(name)"
+                    let inode = try #require(
+                        try FileManager.default.attributesOfItem(atPath: path)[.systemFileNumber] as? NSNumber
+                    ).intValue
+                    let text = try String(contentsOfFile: path, encoding: .utf8)
+                    found[inode] = text
+                    let isLive = own.contains { name.contains("/rows.\($0.prefix { $0 != "-" }).") }
+                    try #require(
+                        isLive || !text.hasSuffix("\n\(number)\n"),
+                        "\(host.name) is no home, and has written \(name)")
+                }
+            }
+            for (inode, text) in usersFiles[host.name] ?? [:] {
+                try #require(
+                    found[inode]?.hasPrefix(text) == true, "\(host.name) has lost a user's file with \(text)")
+            }
+            usersFiles[host.name] = found
+        }
+        try #require(running.sorted() == writers.sorted())
     }
 
     private mutating func take(_ step: Step, _ service: String, from host: Host) async throws {

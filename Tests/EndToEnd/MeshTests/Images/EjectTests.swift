@@ -207,7 +207,7 @@ struct EjectTests {
         }
     }
 
-    @Test("a volume and an image come from the host that has them")
+    @Test("a volume, a bind and an image come from the host that has them")
     func otherHost() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]
@@ -217,10 +217,10 @@ struct EjectTests {
                     services:
                       app:
                         image: small
-                        command: [busybox, sh, -c, "echo run >>/data/file; exec busybox sleep 9999"]
+                        command: [busybox, sh, -c, "echo run >>/data/file; echo run >>/notes/file; exec busybox sleep 9999"]
                         stop_signal: SIGKILL
                         network_mode: none
-                        volumes: [data:/data]
+                        volumes: [data:/data, ./notes:/notes]
                     volumes: {data: {}}
 
                     """
@@ -247,8 +247,8 @@ struct EjectTests {
                 try await docker.type("docker-compose", "up", "-d")
                 try await eventually("both runs in the file") {
                     try await docker.type(
-                        "docker-compose", "exec", "-T", "app", "busybox", "cat", "/data/file")
-                        == "from the image\nrun\nrun"
+                        "docker-compose", "exec", "-T", "app", "busybox", "cat", "/data/file", "/notes/file")
+                        == "from the image\nrun\nrun\nrun\nrun"
                 }
             }
             for host in hosts { await host.stopHard() }

@@ -1,4 +1,4 @@
-// A program that writes to SQLite without rest, in the journal mode whose files don't survive a plain copy.
+// A program that writes to SQLite, in the journal mode whose files don't survive a plain copy.
 
 import Foundation
 import Testing
@@ -16,14 +16,16 @@ enum Ledger {
         while :; do
             sqlite3 /data/db 'pragma synchronous = off; begin; update accounts set balance = balance + 1;
                 insert into history values(1); commit; select count(*) from history' >>/out/acknowledged
+            $rest
         done
 
         """
 
+    /// - Parameter rests: for tests that wait long, since the program would keep a processor busy meanwhile.
     /// - Returns: an OCI layout whose /ledger is that program.
-    static func image(_ mesh: Mesh) async throws -> String {
+    static func image(_ mesh: Mesh, rests: Bool = false) async throws -> String {
         try Skip.unlessInstalled("sqlite3")
-        let file = try mesh.write(script, to: "ledger.sh")
+        let file = try mesh.write((rests ? "rest='sleep 0.03'\n" : "") + script, to: "ledger.sh")
         return try await ImageMaker(mesh: mesh).make("ledger", programs, more: "cp \(file) ledger")
     }
 

@@ -71,4 +71,20 @@ struct CopyRulesTests {
         #expect(!CopyRules.mayDelete(["v": later], beside: ["v": held]))
         #expect(!CopyRules.mayDelete(["v": held, "w": held], beside: ["v": later]))
     }
+
+    @Test("the copy of a volume that has left its group goes only beside a descendant")
+    func formerVolume() {
+        let later: Lineage = held.offered(to: "b")
+        var wider: VolumeRecord = .copy(later)
+        wider.volumes.append("shop/more")
+        func mayDelete(beside copies: [VolumeRecord], atHome: Lineage?) -> Bool {
+            CopyRules.mayDelete(
+                .copy(held), after: ["shop/other": .begun(id: 9)], among: [.copy(held)] + copies
+            ) {
+                atHome.map { ["shop/data": $0] } ?? [:]
+            }
+        }
+        #expect(mayDelete(beside: [], atHome: later) && mayDelete(beside: [wider], atHome: nil))
+        #expect(!mayDelete(beside: [], atHome: nil) && !mayDelete(beside: [], atHome: .begun(id: 8)))
+    }
 }
