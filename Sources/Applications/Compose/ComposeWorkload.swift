@@ -97,7 +97,7 @@ package struct ComposeWorkload: Sendable {
     package var networks: [NetworkMembership] = []
     /// The keys of `x-mesh` that it has from the top of its file, or from a volume. They count only if it has data.
     package var inheritedKeys: Set<String> = []
-    /// Its StatefulSet as `NAMESPACE/NAME`, where no order of starts makes the members change one at a time.
+    /// The StatefulSet as `NAMESPACE/NAME`, where no order of starts makes the members change one at a time.
     package var parallelSet: String?
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {

@@ -55,7 +55,7 @@ package struct DataWarnings {
         let former: WorkloadSpec? =
             standing[name]
             ?? standing.sorted { $0.key < $1.key }.map(\.value).first {
-                $0.workload.name == name.name && $0.imageNames == workload.configuration.images.map(\.name)
+                $0.workload.name == name.name && $0.typed?.image.name == workload.configuration.image.name
                     && FileStatus($0.source) == nil
             }
         guard let former, let before = former.typed?.image.volumes else { return [] }

@@ -48,7 +48,7 @@ package struct HeldCopy {
         try KeyFiles.replace(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
     }
 
-    private func publish(_ record: VolumeRecord) throws {
+    func publish(_ record: VolumeRecord) throws {
         try HeldLog(of: volumes, paths).begin(after: record, in: store.directory)
         unlink(offerFile)
     }

@@ -11,7 +11,7 @@ import Workloads
 struct CopyTroublesTests {
     @Test("a failing copy is late after five minutes, stays so for the next runner, and ends with a success")
     func late() throws {
-        var work = PlacedList.Work(try WorkloadName(argument: "p/db"))
+        var work = PlacedList.Work(try WorkloadName(namespace: "p", name: "db"))
         (work.volumes, work.placement.home, work.placement.data.copies) = (["p/data"], "a", 2)
         var facts = HostPlacer.Facts()
         facts.details.volumeRecords = [VolumeRecord(volumes: ["p/data"], epoch: 1)]

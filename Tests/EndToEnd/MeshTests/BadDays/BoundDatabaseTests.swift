@@ -49,11 +49,24 @@ struct BoundDatabaseTests {
         done | sql >>/out/rows
         """
 
+    private func project(reportingTo out: String) -> String {
+        """
+        x-mesh: {copies: 2, shared: [\(out)], backup: {to: 'host:b', trial: files, keep: 50}}
+        services:
+          db:
+            image: box
+            user: www-data
+            command: [sh, /run.sh]
+            stop_signal: SIGKILL
+            volumes: ['/usr:/usr:ro', './run.sh:/run.sh:ro', './data:/db', '\(out):/out']
+        """
+    }
+
     @Test(
         "each start has every row that was acknowledged before its copy, move or backup",
         arguments: rounds == nil ? [.mariadb] : Database.allCases,
         rounds == nil ? [.ordinary] : Starter.allCases)
-    func rounds(_ database: Database, _ starter: Starter) async throws {
+    func starts(_ database: Database, _ starter: Starter) async throws {
         try Skip.unlessInstalled("restic", "sqlite3", "mariadb", Installed.postgres + "/bin/postgres")
         try await LocalNetwork.with("a", "b", as: starter) { hosts in
             let (a, b) = (hosts[0], hosts[1])
@@ -83,17 +96,7 @@ struct BoundDatabaseTests {
             }
             try a.mesh.write(database.start + "\n" + Self.writer + "\n", to: "run.sh")
             try await site.shell(a, "mkdir -m 777 data")
-            let project = """
-                x-mesh: {copies: 2, shared: [\(out)], backup: {to: 'host:b', trial: files, keep: 50}}
-                services:
-                  db:
-                    image: box
-                    user: www-data
-                    command: [sh, /run.sh]
-                    stop_signal: SIGKILL
-                    volumes: ['/usr:/usr:ro', './run.sh:/run.sh:ro', './data:/db', '\(out):/out']
-                """
-            try await site.apply(project, on: a)
+            try await site.apply(project(reportingTo: out), on: a)
             let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
 
             for _ in 0..<(Self.rounds ?? 1) {

@@ -202,7 +202,7 @@ struct SnapshotTests {
                 parsing: try await site.outcome(a, ["volume", "backup", "--json", volume, "db.tar"]).output)
             print("PAUSE: \(made)")
             #expect(made["consistent"].isTrue, "\(made)")
-            // One check may have begun just before the pause.
+            // A check may have begun just before the pause.
             #expect(
                 ["0", "1"].contains(
                     try await site.inside("db", "busybox cat /tmp/disturbed | busybox wc -l", from: a)))

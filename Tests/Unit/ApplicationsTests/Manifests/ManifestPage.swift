@@ -62,7 +62,8 @@ enum ManifestPage {
     private static let words: [ManifestKind: String] = [
         .pod: "a workload", .deployment: "a workload of `replicas` instances",
         .replicaSet: "as a Deployment", .replicationController: "as a Deployment",
-        .statefulSet: "a workload for each instance, `db-0`, with volumes of its own",
+        .statefulSet:
+            "a workload for each instance, `db-0`, with volumes of its own. They spread over the hosts, and `mesh apply` changes one at a time",
         .daemonSet: "a workload on each host",
         .job: "a workload that is tried again until it succeeds",
         .cronJob: "a workload that is started at its times",

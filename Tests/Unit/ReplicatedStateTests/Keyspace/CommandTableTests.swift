@@ -77,7 +77,7 @@ struct CommandTableTests {
         "  is refused, also after further starts, while its own clients are answered as ever; its log and `INFO crdt`",
         "  (`crdt_refused_by`) say so. `mesh state import --anew` brings back what it",
         "  holds and they don't.",
-        "- `CRDT.REPLICAS` lists each run of a replica: the name is its directory's, the number behind the point counts starts.",
+        "- `CRDT.REPLICAS` lists each run of a replica: the name is its directory's, the number behind the point rises with each start.",
         "  `standing` is `own` for the one that answers, `live` for others and for runs whose end isn't known yet, `left` for",
         "  those of which a later start is known, that ended in order, or that were forgotten, `sealed` once the others agree",
         "  on its last change, and `retired` once all have that. What each had `seen` is as of the last round of gossip, a",
