@@ -24,7 +24,7 @@ struct BoundDatabaseTests {
             case .mariadb:
                 """
                 options='--no-defaults --datadir=/db/my --innodb-log-file-size=4M'
-                mkdir -p /db/my/test
+                [ -d /db/my ] || mariadb-install-db $options
                 /usr/sbin/mariadbd $options --socket=/tmp/s --skip-networking --skip-grant-tables &
                 sql() { mariadb --no-defaults -nN -S /tmp/s test; }
                 """

@@ -191,11 +191,12 @@ struct SnapshotTests {
                 services:
                   db:
                     image: box
-                    command: [sh, -c, "cd /db; busybox truncate -s 3G large; while busybox sleep 0.1; do echo 1 >>large; done"]
+                    command: [sh, -c, "cd /db; while busybox sleep 0.1; do echo 1 >>large; done"]
                     stop_signal: SIGKILL
                     healthcheck: {test: [CMD, busybox, sh, -c, "! busybox grep -qs 'tracing stop' /proc/*/status || echo >>/tmp/disturbed"], interval: 300ms}
                     volumes: [./data:/db]
                 """
+            try await site.shell(a, "mkdir data; yes | head -c 1G >data/large")
             try await site.apply(project, on: a)
             let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
             let made = try JSON(
