@@ -64,8 +64,12 @@ enum SnapshotUnpacking {
             // As tar does on a file system without attributes.
             if result < 0, errno != ENOTSUP { try check(result, entry) }
         }
-        let time = timespec(
-            tv_sec: Int(node.modified / 1_000_000_000), tv_nsec: Int(node.modified % 1_000_000_000))
+        let (seconds, rest) = Int(truncatingIfNeeded: node.modified).quotientAndRemainder(
+            dividingBy: 1_000_000_000)
+        let time =
+            rest < 0
+            ? timespec(tv_sec: seconds - 1, tv_nsec: rest + 1_000_000_000)
+            : timespec(tv_sec: seconds, tv_nsec: rest)
         try check(utimensat(AT_FDCWD, path, [time, time], AT_SYMLINK_NOFOLLOW), entry)
     }
 

@@ -40,7 +40,7 @@ package struct SnapshotIndex: Equatable {
         var mode: UInt32 = 0
         var user: UInt32 = 0
         var group: UInt32 = 0
-        /// In nanoseconds since 1970.
+        /// In nanoseconds since 1970; an earlier time is in two's complement.
         var modified: UInt64 = 0
         var size = 0
         /// The hashes of a file's blocks, or the target of a link.

@@ -307,7 +307,7 @@ final class SnapshotScan {
     private static func node(_ status: stat, _ file: Int32) -> SnapshotIndex.Node {
         SnapshotIndex.Node(
             mode: status.st_mode, user: status.st_uid, group: status.st_gid,
-            modified: nanoseconds(status.st_mtim), attributes: file < 0 ? [] : attributes(of: file))
+            modified: signedNanoseconds(status.st_mtim), attributes: file < 0 ? [] : attributes(of: file))
     }
 
     /// Some file systems count whole seconds.

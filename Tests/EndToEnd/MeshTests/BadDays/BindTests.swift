@@ -28,7 +28,7 @@ struct BindTests {
             func write(_ row: String) async throws {
                 try await site.inside("db", Self.write.replacingOccurrences(of: "$0", with: row), from: c)
             }
-            try await site.shell(a, "mkdir -p data/sub; : >app.conf")
+            try await site.shell(a, "mkdir -p data/sub; : >app.conf; touch -d @-5.5 data/old")
             try a.mesh.write("name: p\n\(Self.project)\n", to: "compose.yaml")
             let plan = try await site.type(a, "plan")
             #expect(plan.contains("with 2 copies; add :ro to let it travel"), "\(plan)")
@@ -66,6 +66,8 @@ struct BindTests {
             try await write("3")
             #expect(try await site.shell(a, "echo $(cat data/rows app.conf)") == "1 2 3 1 2 3")
             #expect(try await site.shell(a, "echo $(cat data.mesh-*/rows app.conf.mesh-*)") == "1 1")
+
+            #expect(try await site.shell(a, "stat -c %.1Y data/old") == "-5.5")
 
             let cache = try await site.home(of: "cache", a)
             if cache.name != "a" { try await site.type(b, "volume", "move", "p/cache_data", "a") }
