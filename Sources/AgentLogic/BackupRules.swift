@@ -1,4 +1,4 @@
-// Decides which backup of a volume is the newest, and which ones may be forgotten.
+// Decides when a backup is due, which backup of a volume is the newest, and which ones may be forgotten.
 //
 // Theory of operation
 //
@@ -7,6 +7,8 @@
 //   domain, and the tag therefore also counts the ids in the order in which the repository has met them.
 
 import Placement
+import Primitives
+import Workloads
 
 package struct BackupRules {
     package struct Backup: Hashable, Sendable {
@@ -38,6 +40,25 @@ package struct BackupRules {
 
     /// - Parameter backups: in the order of their times.
     package init(_ backups: [Backup]) { self.backups = backups }
+
+    /// The first backup is owed at once, so that a wrong destination or password shows early.
+    ///
+    /// - Parameter offset: that of the host's time zone at a moment, in seconds.
+    package static func isOwed(
+        _ settings: [BackupSettings], after last: VolumeRecord.Backups, at now: WallTime,
+        offset: @escaping @Sendable (Int64) -> Int64
+    ) -> Bool {
+        if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
+            return true
+        }
+        return settings.contains { settings in
+            var schedule: Schedule = settings.schedule
+            if !schedule.isSet { try? schedule.read("@daily") }
+            return schedule.isDue(since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: now) {
+                offset($1)
+            }
+        }
+    }
 
     /// The backup with the newest data.
     package func newest(of volume: String) -> Backup? { ranked(volume).last?.backup }

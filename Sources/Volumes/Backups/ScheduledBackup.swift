@@ -49,23 +49,12 @@ package struct ScheduledBackup {
     /// A repository of an earlier release is opened at once, which repairs it and records its id.
     package var isDue: Bool { isOwed || state.repository.isEmpty }
 
-    /// The first backup is due at once, so that a wrong destination or password shows early.
     private var isOwed: Bool {
-        let last = state
-        if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
-            return true
-        }
-        return group.backups.contains { settings in
-            var schedule = settings.schedule
-            if !schedule.isSet { try? schedule.read("@daily") }
-            return schedule.isDue(
-                since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: KeyFiles.now()
-            ) { _, moment in
-                var time = time_t(moment)
-                var parts = tm()
-                localtime_r(&time, &parts)
-                return Int64(parts.tm_gmtoff)
-            }
+        BackupRules.isOwed(group.backups, after: state, at: KeyFiles.now()) { moment in
+            var time = time_t(moment)
+            var parts = tm()
+            localtime_r(&time, &parts)
+            return Int64(parts.tm_gmtoff)
         }
     }
 
