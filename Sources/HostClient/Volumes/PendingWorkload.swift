@@ -152,8 +152,11 @@ package struct PendingWorkload {
         _ work: PlacedList.Work, _ copies: VolumeCopies, isCopied: Bool, _ command: String,
         _ startAtBoot: String
     ) -> [String] {
+        let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
+            ["\($0.host), which doesn't answer, has a copy that \(copies.wording(of: $0))"]
+        }
         guard let copy = copies.living(but: work.home) else {
-            return [
+            return (newer ?? []) + [
                 "once \(work.home) is back, \(startAtBoot)",
                 "from a backup: mesh volume restore\(work.placement.data.backup == nil ? "" : " --backup \(work.volumes[0])") on another host,"
                     + " and then \(command)",
@@ -169,9 +172,6 @@ package struct PendingWorkload {
                     + " without what was written since: \(command)",
                 "if \(work.home) is permanently lost, this does the same and ends its rights: mesh hosts remove \(work.home)",
             ]
-        }
-        let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
-            ["\($0.host), which doesn't answer, has a copy that \(copies.wording(of: $0))"]
         }
         return (newer ?? []) + [
             "\(copy.host) has an older copy, which \(copies.wording(of: copy)); to start it there, without all that was"

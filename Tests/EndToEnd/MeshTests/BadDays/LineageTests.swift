@@ -121,4 +121,16 @@ struct LineageTests {
             await a.stopHard()
         }
     }
+
+    @Test("with the home and the holder off, the screen names the holder's copy before an empty start")
+    func silentCopy() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let site = try await DataHosts(hosts)
+            try await site.apply(project("copies: 2", "./data"), on: hosts[0])
+            let holder = try await site.copy("db", from: hosts[0])
+            for host in [hosts[0], holder] { await host.stopHard() }
+            let third = try #require(hosts.last { $0.name != holder.name })
+            _ = try await site.screen(third, with: "\(holder.name), which doesn't answer, has a copy that is")
+        }
+    }
 }
