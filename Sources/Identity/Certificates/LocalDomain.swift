@@ -62,8 +62,8 @@ extension IssuerDomain {
     package func needsRenewal(at now: WallTime) -> Bool {
         guard activeRoot != nil else { return false }
         let life = CertificateLifetime(of: issuerCertificate)
-        if rootKey == nil { return now >= life.handover }
-        return now < issuerCertificate.notBefore || now >= life.half
+        let due: WallTime = life.renewal(at: now)
+        return now >= (rootKey == nil && due == life.half ? life.handover : due)
     }
 
     /// The part that doesn't match the others, and the problem in words; nil if all match.

@@ -11,6 +11,8 @@ import Workloads
 
 /// On one event loop.
 final class HostCredential {
+    private static let lookInterval = MonotonicTime.Duration.seconds(3)
+
     private(set) var current: Credential?
     private let paths: MeshPaths
     private let eventLoop: any EventLoop
@@ -62,21 +64,30 @@ final class HostCredential {
         delay = Limits.seedDelayMinimum
         lastProblem = ""
         current = credential
-        let life = credential.certificate.notAfter.milliseconds &- Now.current().wall.milliseconds
-        renewLater(.milliseconds(max(life / 2, 100)))
+        watch(credential.life)
         arrived(credential)
+    }
+
+    /// No timer follows a step of the wall clock, or a sleep, so the clock is read again and again.
+    private func watch(_ life: CertificateLifetime) {
+        let left: MonotonicTime.Duration = Now.current().wall.duration(until: life.half)
+        later(min(max(left, life.retry), HostCredential.lookInterval)) {
+            let now: WallTime = Now.current().wall
+            if now >= life.renewal(at: now) { self.renew() } else { self.watch(life) }
+        }
     }
 
     private func retry(_ problem: String) {
         if problem != lastProblem { logger.notice("no certificate of this host: \(problem)") }
         lastProblem = problem
-        renewLater(.nanoseconds(Int64(clamping: delay.nanoseconds)))
-        delay = min(delay * 2, Limits.seedDelayMaximum)
+        later(delay, renew)
+        delay = min(delay * 2, HostCredential.lookInterval)
     }
 
-    private func renewLater(_ duration: TimeAmount) {
+    private func later(_ duration: MonotonicTime.Duration, _ task: @escaping () -> Void) {
         timer?.cancel()
-        timer = eventLoop.assumeIsolated().scheduleTask(in: duration) { self.renew() }
+        timer = eventLoop.assumeIsolated().scheduleTask(
+            in: .nanoseconds(Int64(clamping: duration.nanoseconds)), task)
     }
 
     /// The host name that this host's issuer may name.

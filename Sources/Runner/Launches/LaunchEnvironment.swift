@@ -10,6 +10,10 @@ enum LaunchEnvironment {
     ]
 
     static func own() -> [String] {
+        // A launcher passes the variables that this one names on to its sidecar.
+        let more: [Substring] =
+            getenv("MESH_ENVIRONMENT").map { String(cString: $0).split(separator: ",") } ?? []
+        let kept: [String] = kept + more.map(String.init)
         var variables: [String] = []
         var next = mesh_environment()!
         while let variable = next.pointee {
