@@ -180,7 +180,7 @@ struct SnapshotTests {
     }
 
     @Test(
-        "a file that takes too long for a pause of one second is copied with pause:, while the health check rests"
+        "a pause may outlast a second by pause:, while the health check rests"
     )
     func longPause() async throws {
         try await LocalNetwork.with("a") { hosts in
@@ -196,12 +196,24 @@ struct SnapshotTests {
                     healthcheck: {test: [CMD, busybox, sh, -c, "! busybox grep -qs 'tracing stop' /proc/*/status || echo >>/tmp/disturbed"], interval: 300ms}
                     volumes: [./data:/db]
                 """
-            try await site.shell(a, "mkdir data; yes | head -c 1G >data/large")
+            try await site.shell(a, "mkdir data; yes | head -c 500M >data/large")
             try await site.apply(project, on: a)
             let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
-            let made = try JSON(
-                parsing: try await site.outcome(a, ["volume", "backup", "--json", volume, "db.tar"]).output)
-            print("PAUSE: \(made)")
+            let backup = try a.start(["mesh", "volume", "backup", "--json", volume, "db.tar"], as: "volume")
+            // The reader is held up in each pause, as by a slow disk.
+            try await eventually("the backup", within: Self.slow) {
+                if try FileManager.default.contentsOfDirectory(atPath: a.mesh.runtime).contains(where: {
+                    $0.hasPrefix("paused.")
+                }) {
+                    let workers = await processes("volume-files", "once", on: a)
+                    for worker in workers { Glibc.kill(worker, SIGSTOP) }
+                    try await Task.sleep(for: .seconds(2))
+                    for worker in workers { Glibc.kill(worker, SIGCONT) }
+                }
+                return backup.process.ended != nil
+            }
+            let made = try JSON(parsing: try await backup.outcome().output)
+            print("PAUSE: \(made["pause_ms"]) ms")
             #expect(made["consistent"].isTrue, "\(made)")
             // A check may have begun just before the pause.
             #expect(
