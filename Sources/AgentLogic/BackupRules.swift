@@ -72,8 +72,11 @@ package struct BackupRules {
             + volumes.compactMap { volume in
                 guard let lineage = lineages[volume] else { return nil }
                 let ranks: [Rank] = ranked(volume).map(\.rank)
-                let generation: UInt64 =
-                    ranks.last { $0.id == lineage.id }?.generation ?? (ranks.last?.generation ?? 0) + 1
+                let (own, top): (Rank?, Rank) = (ranks.last { $0.id == lineage.id }, ranks.last ?? Rank())
+                // An id that was given up and has come back, as by a restore of its copy, has an epoch above both.
+                let isBack: Bool =
+                    top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
+                let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1
                 return BackupRules.prefix(volume) + "\(lineage.id):\(generation):\(lineage.point.epoch)"
             }
     }

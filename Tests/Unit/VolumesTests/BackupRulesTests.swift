@@ -53,4 +53,9 @@ struct BackupRulesTests {
         #expect(expired(rules, 7, 1) == ["1"])
         #expect(rules.tags(of: ["p/data"], lineages(8, 3)) == ["p/data", "lineage=data:8:2:3"])
     }
+
+    @Test("data that comes back after an accept is the newest again")
+    func formerID() {
+        #expect(repository((7, 1), (8, 2), (7, 3), (8, 2)).newest(of: "p/data")?.id == "2")
+    }
 }
