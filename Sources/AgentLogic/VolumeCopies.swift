@@ -51,9 +51,15 @@ package struct VolumeCopies {
                 users.contains(slot.workload) && claim.standing != .completed
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
-            let epoch = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max()
-            var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             let records: [LineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
+            // A first start gives the lineage its epoch at once. The other record follows within seconds, if the order lasts.
+            let started: UInt64 =
+                records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
+                .max() ?? 0
+            let epoch: UInt64? = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max().map {
+                max($0, started)
+            }
+            var copy = Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
             // An adoption ends its copy. While the host has one, that is newer, or the adoption has broken off between two volumes.

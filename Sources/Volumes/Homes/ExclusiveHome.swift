@@ -17,8 +17,11 @@ package enum ExclusiveHome {
         try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(CommandError) in
             let choice = HomeChoice(try hosts.volumeView())
             do throws(HomeChoice.Refusal) { try choice.settle(&spec, former: former, &homes) } catch {
-                // A copy that was just restored is reported within a second.
-                if case .barredData = error, monotonicMilliseconds() < deadline { return false }
+                // A volume that was just restored or moved is reported within a second.
+                switch error {
+                case .barredData, .newestIsCopy: if monotonicMilliseconds() < deadline { return false }
+                default: break
+                }
                 throw error.wording(for: spec)
             }
             return true
