@@ -81,10 +81,13 @@ struct DataHosts {
 
     func volumes(_ host: Host) async throws -> [JSON] { try await DataTests().volumes(host) }
 
-    /// The volume that holds a service's data, other than those set aside.
+    /// The volume that holds a service's data, other than those set aside and the files that travel with it.
     func volume(of service: String, _ host: Host) async throws -> JSON {
         try await awaited("a volume of p/\(service)", within: Self.slow) {
-            try await volumes(host).first { $0["used_by"].strings.contains("p/\(service)") }
+            try await volumes(host).first {
+                $0["used_by"].strings.contains("p/\(service)")
+                    && $0["volume"].text?.contains(/^p\/file-[0-9a-f]{16}$/) == false
+            }
         }
     }
 

@@ -80,6 +80,8 @@ struct Host {
         for _ in 0..<100 {
             let processes = await processes()
             if processes.isEmpty { return }
+            // A runner that outlived a program for a moment would record its end, which no loss of power does.
+            for process in processes { Glibc.kill(process, SIGSTOP) }
             for process in processes { Glibc.kill(process, SIGKILL) }
             try? await Task.sleep(for: .milliseconds(20))
         }
