@@ -127,7 +127,7 @@ package struct VolumeGate {
         record.chosenOver = epoch
         record.isMade = sighting != nil
         record.hadEntries = sighting?.isEmpty == false
-        record.isSpool = stored?.isSpool == true || stored?.hold?.reason == .emptied
+        record.isSpool = stored?.isSpool == true
         return record
     }
 }

@@ -15,6 +15,7 @@ struct DomainWorldTests {
     func seeds() {
         var counts: [DomainOutcome.Event: Int] = [:]
         let seeds: ClosedRange<UInt64> = Self.seeds
+        var failures = 0
         for seed in seeds {
             let scenario = DomainScenario(seed: seed)
             let outcome: DomainOutcome = scenario.run()
@@ -23,7 +24,8 @@ struct DomainWorldTests {
             let small: DomainScenario = scenario.shrunk()
             let trace: String = small.run(isTraced: true).trace.joined(separator: "\n")
             Issue.record("seed \(seed): \(violation.text)\n\(small)\n\(trace)")
-            return
+            failures += 1
+            if failures == 10 { return }
         }
         let tally: [String] = DomainOutcome.Event.allCases.map { "\($0) \(counts[$0] ?? 0)" }
         print("\(seeds.count) domains: \(tally.joined(separator: ", "))")
