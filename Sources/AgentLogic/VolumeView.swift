@@ -86,9 +86,11 @@ package struct VolumeView {
         }
         for work in list.works where work.home != list.host && work.placement.data.epoch > epoch {
             for volume in work.volumes where volumes.contains(volume) {
-                if let own = id(of: volume, on: list.host), own == id(of: volume, on: work.home) {
-                    return true
-                }
+                guard let own = id(of: volume, on: list.host) else { continue }
+                // The order may arrive before the status that shows the volume on its new home.
+                let isUntold: Bool =
+                    status(of: work.home)?.details.lineages.map { $0[volume] == nil } ?? false
+                if isUntold || own == id(of: volume, on: work.home) { return true }
             }
         }
         return false

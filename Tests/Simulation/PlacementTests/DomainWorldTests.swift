@@ -41,6 +41,9 @@ struct DomainWorldTests {
         for event in rare where seeds.count >= 10_000 { #expect(counts[event, default: 0] > 0, "\(event)") }
     }
 
+    @Test("seeds that have shown faults pass", arguments: [1_791, 9_158] as [UInt64])
+    func mended(seed: UInt64) { #expect(DomainScenario(seed: seed).run().violation == nil) }
+
     @Test("the same seed goes the same way, and another one another")
     func determinism() {
         let traces: [[String]] = (UInt64(1)...3).map { DomainScenario(seed: $0).run(isTraced: true).trace }
