@@ -101,6 +101,12 @@ struct Snapshot {
         }
         guard worker.overrun == nil else { return false }
         let writers = VolumeWriters(of: volumes, in: paths)
+        return try writers.inTurn { try takePaused(volumes, writers, worker, paths) }
+    }
+
+    private mutating func takePaused(
+        _ volumes: [String], _ writers: VolumeWriters, _ worker: ScanSession, _ paths: MeshPaths
+    ) throws -> Bool {
         let begin = monotonicMilliseconds()
         defer { pauseMilliseconds = max(pauseMilliseconds, monotonicMilliseconds() - begin) }
         guard let pause = try ProgramPause(writers, seconds: worker.pauseSeconds, paths) else { return false }

@@ -12,6 +12,7 @@ import Workloads
 package struct VolumeWriters: Equatable {
     /// The process ids of `mesh-launch`.
     package private(set) var launches: [pid_t] = []
+    private var directories: [String] = []
     private var workloads: Set<WorkloadName> = []
 
     /// - Parameters:
@@ -50,6 +51,7 @@ package struct VolumeWriters: Equatable {
                 FileBytes.isLocked(directory + "/launch")
             {
                 launches.append(pid_t(clamping: process))
+                directories.append(directory)
                 workloads.insert(configuration.workload)
             }
         }
@@ -60,6 +62,15 @@ package struct VolumeWriters: Equatable {
         var status = stat()
         return stat(paths.instancesDirectory, &status) == 0
             ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
+    }
+
+    /// Waits until no other snapshot pauses them, as a backup beside a copy may: a thread has only one tracer.
+    func inTurn<Value>(_ body: () throws -> Value) rethrows -> Value {
+        let locks: [Int32] = directories.sorted().map { open($0, O_RDONLY | O_DIRECTORY | O_CLOEXEC) }.filter
+        { $0 >= 0 }
+        defer { for lock in locks { close(lock) } }
+        for lock in locks { flock(lock, LOCK_EX) }
+        return try body()
     }
 
     /// The longest pause that all of them allow.

@@ -180,7 +180,7 @@ struct SnapshotTests {
     }
 
     @Test(
-        "a pause may outlast a second by pause:, while the health check rests"
+        "a pause may outlast a second by pause:, while the health check rests, and another snapshot waits"
     )
     func longPause() async throws {
         try await LocalNetwork.with("a") { hosts in
@@ -191,15 +191,17 @@ struct SnapshotTests {
                 services:
                   db:
                     image: box
-                    command: [sh, -c, "cd /db; while busybox sleep 0.1; do echo 1 >>large; done"]
+                    command: [sh, -c, "cd /db; while busybox sleep 0.1; do echo 1 >>large; echo 1 >>/more/rows; done"]
                     stop_signal: SIGKILL
                     healthcheck: {test: [CMD, busybox, sh, -c, "! busybox grep -qs 'tracing stop' /proc/*/status || echo >>/tmp/disturbed"], interval: 300ms}
-                    volumes: [./data:/db]
+                    volumes: [./data:/db, ./more:/more]
                 """
             try await site.shell(a, "mkdir data; yes | head -c 500M >data/large")
             try await site.apply(project, on: a)
             let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
+            let second = try #require(try await site.volumes(a).last?["volume"].text)
             let backup = try a.start(["mesh", "volume", "backup", "--json", volume, "db.tar"], as: "volume")
+            var other: Running?
             // The reader is held up in each pause, as by a slow disk.
             try await eventually("the backup", within: Self.slow) {
                 if try FileManager.default.contentsOfDirectory(atPath: a.mesh.runtime).contains(where: {
@@ -207,6 +209,9 @@ struct SnapshotTests {
                 }) {
                     let workers = await processes("volume-files", "once", on: a)
                     for worker in workers { Glibc.kill(worker, SIGSTOP) }
+                    other =
+                        try other
+                        ?? a.start(["mesh", "volume", "backup", "--json", second, "more.tar"], as: "volume")
                     try await Task.sleep(for: .seconds(2))
                     for worker in workers { Glibc.kill(worker, SIGCONT) }
                 }
@@ -215,9 +220,12 @@ struct SnapshotTests {
             let made = try JSON(parsing: try await backup.outcome().output)
             print("PAUSE: \(made["pause_ms"]) ms")
             #expect(made["consistent"].isTrue, "\(made)")
-            // A check may have begun just before the pause.
+            if let done = try await other?.outcome() {
+                #expect(try JSON(parsing: done.output)["consistent"].isTrue, "\(done)")
+            }
+            // A check may have begun just before each pause.
             #expect(
-                ["0", "1"].contains(
+                ["0", "1", "2"].contains(
                     try await site.inside("db", "busybox cat /tmp/disturbed | busybox wc -l", from: a)))
             await a.stopHard()
         }
