@@ -12,21 +12,25 @@ package enum FormerHome {
     package static func retire(_ group: VolumeGroup, _ paths: MeshPaths) throws {
         let isMoved: Bool = try hasMoved(group, paths)
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
-        var local = VolumeController.Local()
-        local.records = VolumeRecords(paths: paths).all
-        local.lineages = LineageRecords(paths: paths).all
-        // The service may be moving back here meanwhile.
-        for volume in VolumeController.formerVolumes(of: group, local).map({ ManagedVolume($0, in: paths) }) {
-            try volume.refuseMounted()
-            guard isMoved, FileStatus(volume.directory, followsLink: false)?.isLink == false else {
-                try volume.setAside(paths)
-                continue
+        let lineages = LineageRecords(paths: paths)
+        // The service may be moving back here meanwhile, and an adoption replaces a volume under the same lock.
+        for title in group.volumes {
+            try lineages.locking(title) {
+                var local = VolumeController.Local()
+                local.records = VolumeRecords(paths: paths).all
+                local.lineages[title] = lineages.record(of: title)
+                guard VolumeController.formerVolumes(of: group, local).contains(title) else { return }
+                let volume = ManagedVolume(title, in: paths)
+                try volume.refuseMounted()
+                guard isMoved, FileStatus(volume.directory, followsLink: false)?.isLink == false else {
+                    return try volume.setAside(paths)
+                }
+                // Rename first: half a volume must never look like a whole one.
+                let run = try UserNamespaceRun.run([
+                    "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
+                ])
+                if run.hasSucceeded { VolumeRecords(paths: paths).forget(title) }
             }
-            // Rename first: half a volume must never look like a whole one.
-            let run = try UserNamespaceRun.run([
-                "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
-            ])
-            if run.hasSucceeded { VolumeRecords(paths: paths).forget(volume.title) }
         }
         store.remove()
     }
