@@ -40,7 +40,7 @@ package struct LineageRecord: Hashable, Sendable {
     /// False until the directory has existed. The first launch makes it.
     package var isMade = false
     package var hadEntries = false
-    /// Whether an empty directory is usual, since its own program has emptied it, or a person has accepted that.
+    /// Whether an empty directory is usual, since its own program has emptied it.
     package var isSpool = false
     /// The user's directory that holds the data; empty where it lies in mesh's own.
     package var location = ""
