@@ -1,13 +1,9 @@
-// `mesh upgrade-host REQUEST`: brings this host to a release, or back to the one that it had.
+// `mesh upgrade-host REQUEST`: carries out the steps of an `UpgradeController` on this host.
 //
-// Theory of operation
-//
-//   keep the former executables ──► install ──► trial launch ──► node ──► each sidecar ──► runner
-//
-//   Each step looks at what runs, and does only what is missing, so an upgrade that was interrupted can be repeated. After
-//   a failure the former executables are put back, and the same steps lead to them. `UpgradeService` starts this process
-//   with its lock as standard input, and reads its reports from standard output.
+// Each step looks at what runs, and does only what is missing, so an upgrade that was interrupted can be repeated.
+// `UpgradeService` starts this process with its lock as standard input, and reads its reports from standard output.
 
+import AgentLogic
 import CLinuxShims
 import Glibc
 import HostClient
@@ -17,6 +13,8 @@ import SystemIO
 import Workloads
 
 package final class HostUpgrade {
+    private typealias Controller = UpgradeController<CommandError>
+
     /// A hidden subcommand.
     static let subcommand = "upgrade-host"
 
@@ -24,10 +22,12 @@ package final class HostUpgrade {
     private let directories: MeshDirectories
     private let paths: MeshPaths
     private var installation: Installation
-    /// The node and the runner, from their end until the next one answers; with the unit that ran each.
-    private var stopped: [ReleaseFile: String?] = [:]
-    /// The sidecar whose successor is awaited.
-    private var replaced: RunningSidecar?
+    /// The files that have come.
+    private var files: [ReleaseFile] = []
+    /// The unit that ran each daemon before the upgrade.
+    private var units: [Controller.Daemon: String] = [:]
+    /// Of the last survey.
+    private var sidecars: [RunningSidecar] = []
 
     package static func runIfNamed(_ words: [String]) {
         guard words.count == 2, words[0] == subcommand else { return }
@@ -46,7 +46,7 @@ package final class HostUpgrade {
         self.request = request
         self.directories = directories
         paths = directories.paths
-        installation = Installation(paths, for: request.digests)
+        installation = Installation(paths, for: request)
     }
 
     // MARK: Reports
@@ -61,69 +61,87 @@ package final class HostUpgrade {
 
     private func say(_ line: String) { report(.object(["line": .text(line)])) }
 
-    // MARK: Forward and back
+    // MARK: Steps
 
     private func run() {
-        var outcome: JSON
-        do {
-            let files = try installation.neededFiles()
-            try keepFormer()
-            do {
-                try install(files)
-                try tryLaunch()
-                let left = try replaceProcesses(
-                    waitSeconds: request.waitSeconds, readySeconds: request.readySeconds,
-                    takesLeaders: request.takesLeaders)
-                outcome = .object(["end": .bool(true), "leaders": .number(left)])
-            } catch {
-                outcome = HostUpgrade.failure(goBack(after: CommandError(error)))
-                if files == [.package] {
-                    say("dpkg may list the new version until a package is installed again")
-                }
-            }
-        } catch {
-            outcome = HostUpgrade.failure(CommandError(error))
+        let outcome: JSON
+        do { outcome = .object(["end": .bool(true), "leaders": .number(try upgrade())]) } catch {
+            outcome = HostUpgrade.failure(error)
         }
-        ReleaseFile.removeAll(in: paths.nextReleaseDirectory)
+        _ = try? removeTree(paths.nextReleaseDirectory)
         report(outcome)
     }
 
-    private func goBack(after failure: CommandError) -> CommandError {
-        say("going back: \(failure.what)")
-        do {
-            var sources: [ReleaseFile: String] = [:]
-            for file in ReleaseFile.executables {
-                installation.wanted[file] = installation.digests.of(
-                    file.path(in: paths.formerReleaseDirectory))
+    /// - Returns: how many leaders are left.
+    private func upgrade() throws(CommandError) -> Int {
+        files = try installation.neededFiles()
+        var running: Set<Controller.Daemon> = []
+        for daemon in Controller.Daemon.allCases {
+            guard let process = installation.process(of: HostUpgrade.file(of: daemon)) else { continue }
+            running.insert(daemon)
+            units[daemon] = HostUpgrade.unit(of: process)
+        }
+        var controller = Controller(
+            source: files.isEmpty ? .installed : files == [.package] ? .package : .executables,
+            running: running, takesLeaders: request.takesLeaders)
+        while let step = controller.step {
+            if step == .restoreExecutables, case .wentBack(let failure) = controller.end {
+                say("going back: \(failure.what)")
             }
-            for file in installation.outdatedFiles {
-                sources[file] = file.path(in: paths.formerReleaseDirectory)
+            do { controller.take(try carryOut(step, isGoingBack: controller.isGoingBack)) } catch {
+                controller.take(.failed(CommandError(error)))
             }
-            try ReleaseFile.copy(sources, to: installation.directory)
-            for file in [ReleaseFile.node, .runner] where stopped[file] != nil { try start(file) }
-            if let replaced, !replaced.revive() {
-                throw CommandError("\(replaced.name) has no sidecar", fix: "see mesh status")
-            }
-            _ = try replaceProcesses(
-                waitSeconds: 0, readySeconds: RunningSidecar.recoverySeconds, takesLeaders: true)
-            return CommandError("\(failure.what), so the former executables run again", fix: failure.fix)
-        } catch {
-            return CommandError(
-                "\(failure.what), and going back has failed: \(CommandError(error).what)",
+        }
+        switch controller.end {
+        case .upgraded(let leaders): return leaders
+        case .unchanged(let failure):
+            throw CommandError("\(failure.what), so mesh stays as it is", fix: failure.fix)
+        case .wentBack(let failure):
+            throw CommandError("\(failure.what), so the former executables run again", fix: failure.fix)
+        case .stuck(let failure, let next):
+            throw CommandError(
+                "\(failure.what), and going back has failed: \(next.what)",
                 fix: "install the former release again, which \(paths.formerReleaseDirectory) holds")
         }
     }
 
+    private func carryOut(_ step: Controller.Step, isGoingBack: Bool) throws -> Controller.Outcome {
+        switch step {
+        case .keepFormer: try keepFormer()
+        case .addDependencies: try DebianPackage(file: nextPackage()).addDependencies(say: say)
+        case .tryNext: try ReleaseTrial(directory: unpackNext()).runApart(from: paths)
+        case .tryFormer: try ReleaseTrial(directory: paths.formerReleaseDirectory).runApart(from: paths)
+        case .install: try install()
+        case .tryInstalled: try ReleaseTrial(directory: installation.directory).runOnHost()
+        case .survey: return .surveyed(try survey())
+        case .restart(let daemon): try restart(daemon)
+        case .replaceSidecar(let index):
+            let runs: Bool = try sidecars[index].replace(
+                waitSeconds: isGoingBack ? 0 : request.waitSeconds,
+                readySeconds: isGoingBack ? RunningSidecar.recoverySeconds : request.readySeconds)
+            say("\(sidecars[index].name) \(runs ? "is replaced" : "has ended meanwhile")")
+        case .restoreExecutables: try restoreExecutables()
+        case .start(let daemon):
+            if installation.process(of: HostUpgrade.file(of: daemon)) == nil { try start(daemon) }
+        case .reviveSidecar(let index):
+            guard sidecars[index].revive() else {
+                throw CommandError("\(sidecars[index].name) has no sidecar", fix: "see mesh status")
+            }
+        case .restorePackage: try restorePackage()
+        }
+        return .done
+    }
+
     // MARK: Files
 
-    /// An upgrade that is repeated, or comes back for its leaders, keeps the saved executables of its first attempt.
+    /// An upgrade that is repeated, or comes back for its leaders, keeps the saved release of its first attempt.
     private func keepFormer() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)
         let markFile = directory + "/before"
         let outdated = installation.outdatedFiles
         let isKept = (try? FileContent.read(markFile, atMost: 1_024)) == mark
-        guard !isKept || !outdated.isEmpty else { return }
+        guard !isKept || !files.isEmpty else { return }
         var sources: [ReleaseFile: String] = [:]
         for file in ReleaseFile.executables { sources[file] = file.path(in: installation.directory) }
         // Where the release is installed already, only its running predecessors have the former files.
@@ -142,17 +160,36 @@ package final class HostUpgrade {
         ReleaseFile.removeAll(in: directory)
         try ReleaseFile.copy(
             sources.filter { link($0.value, $0.key.path(in: directory)) != 0 }, to: directory)
+        if files == [.package], DebianPackage.installed != nil {
+            try DebianPackage.packInstalled(into: ReleaseFile.package.path(in: directory))
+        }
         try KeyFiles.replace(markFile, mark)
     }
 
-    private func install(_ files: [ReleaseFile]) throws {
-        guard !files.isEmpty else { return }
+    private func nextPackage() throws(CommandError) -> String {
+        let path: String = ReleaseFile.package.path(in: paths.nextReleaseDirectory)
+        guard installation.digests.of(path) == request.digests[.package] else {
+            throw CommandError("the package has changed during the upgrade", fix: "try again")
+        }
+        return path
+    }
+
+    /// Completes the files that have come to all five executables, and returns their directory.
+    private func unpackNext() throws -> String {
+        let directory: String = paths.nextReleaseDirectory
+        let source = try ReleaseSource(files == [.package] ? nextPackage() : installation.directory, paths)
+        for file in ReleaseFile.executables where !files.contains(file) {
+            try file.prepare(in: directory, digest: request.digests[file], source.pieces(of: [file]))
+            try file.commit(in: directory)
+        }
+        return directory
+    }
+
+    private func install() throws {
         if files == [.package] {
-            try installPackage(ReleaseFile.package.path(in: paths.nextReleaseDirectory))
+            try DebianPackage.install(nextPackage(), say: say)
         } else {
-            let sources = Dictionary(
-                uniqueKeysWithValues: files.map { ($0, $0.path(in: paths.nextReleaseDirectory)) })
-            try ReleaseFile.copy(sources, to: installation.directory, digests: request.digests)
+            try copyOutdatedFiles(from: paths.nextReleaseDirectory)
         }
         if let file = installation.outdatedFiles.first {
             throw CommandError(
@@ -162,93 +199,78 @@ package final class HostUpgrade {
         say("installed in \(installation.directory)")
     }
 
-    private func installPackage(_ path: String) throws(CommandError) {
-        guard installation.digests.of(path) == request.digests[.package] else {
-            throw CommandError("the package has changed during the upgrade", fix: "try again")
-        }
-        // dpkg refuses to work without root's directories on the PATH.
-        let searchPath = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"
-        let run = try ToolRun.run([
-            "env", "PATH=\(searchPath):/usr/sbin:/sbin", "DEBIAN_FRONTEND=noninteractive", "dpkg",
-            "--install",
-            path,
-        ])
-        guard run.hasSucceeded else {
-            let said = run.errorOutput.split(separator: "\n").prefix(3).joined(separator: " ")
-            throw CommandError("dpkg has failed: \(said)", fix: "install the package by apt on that host")
-        }
+    private func copyOutdatedFiles(from directory: String) throws {
+        let sources = Dictionary(
+            uniqueKeysWithValues: installation.outdatedFiles.map { ($0, $0.path(in: directory)) })
+        try ReleaseFile.copy(sources, to: installation.directory, digests: installation.wanted)
     }
 
-    /// Executables for another processor, or that need other libraries, fail here before any workload depends on them.
-    private func tryLaunch() throws(CommandError) {
-        let deadline = monotonicMilliseconds() + 60_000
-        let trials = [
-            [ReleaseFile.command.path(in: installation.directory), "--version"],
-            [
-                ReleaseFile.launcher.path(in: installation.directory), "--name", "mesh/upgrade-trial",
-                "--join",
-                "--", "true",
-            ],
-        ]
-        for words in trials {
-            let run = try ToolRun.run(words, hasStalled: { monotonicMilliseconds() > deadline })
-            guard !run.hasSucceeded else { continue }
-            let said = run.errorOutput.split(separator: "\n").joined(separator: " ")
-            throw CommandError(
-                "the new release can't start a workload (\(said.isEmpty ? run.lastFailure : said))",
-                fix: "name a release that was built for this host")
+    private func restoreExecutables() throws {
+        for file in ReleaseFile.executables {
+            installation.wanted[file] = installation.digests.of(file.path(in: paths.formerReleaseDirectory))
+        }
+        try copyOutdatedFiles(from: paths.formerReleaseDirectory)
+    }
+
+    private func restorePackage() throws(CommandError) {
+        let path: String = ReleaseFile.package.path(in: paths.formerReleaseDirectory)
+        if FileStatus(path) != nil {
+            try DebianPackage.install(path, say: say)
+        } else if DebianPackage.owns(ReleaseFile.launcher.path(in: installation.directory)) {
+            say("dpkg lists the new version until a package is installed again")
         }
     }
 
     // MARK: Processes
 
-    /// - Returns: how many leaders are left.
-    private func replaceProcesses(waitSeconds: Int, readySeconds: Int, takesLeaders: Bool) throws -> Int {
-        let survey = try installation.survey()
-        if survey.needsNewNode { try restart(.node) }
-        let due = survey.sidecars.filter { takesLeaders || !$0.leads }
-        for sidecar in due {
-            replaced = sidecar
-            let runs = try sidecar.replace(waitSeconds: waitSeconds, readySeconds: readySeconds)
-            replaced = nil
-            say("\(sidecar.name) \(runs ? "is replaced" : "has ended meanwhile")")
-        }
-        if survey.needsNewRunner { try restart(.runner) }
-        return survey.sidecars.count - due.count
+    private static func file(of daemon: Controller.Daemon) -> ReleaseFile {
+        daemon == .node ? .node : .runner
     }
 
-    private func restart(_ file: ReleaseFile) throws {
-        guard let process = installation.process(of: file) else { return }
+    private static func unit(of process: pid_t) -> String? {
         let group = String(
             decoding: (try? FileContent.read("/proc/\(process)/cgroup", atMost: 4_096)) ?? [], as: UTF8.self)
-        let units = file == .node ? ["mesh-node.service", "mesh-system.service"] : ["mesh-runner.service"]
-        let isLinked = file == .node && (try? RunningNode(directories).status().neighbours > 0) == true
-        stopped[file] = .some(units.first { group.hasSuffix("/\($0)\n") })
-        let pidfd = mesh_pidfd_open(process)
-        defer { if pidfd >= 0 { close(pidfd) } }
-        kill(process, SIGTERM)
-        guard pidfd < 0 || Poll.wait(for: .input(pidfd), milliseconds: 30_000) == .ready else {
+        return ["mesh-node.service", "mesh-system.service", "mesh-runner.service"].first {
+            group.hasSuffix("/\($0)\n")
+        }
+    }
+
+    private func survey() throws -> Controller.Survey {
+        let survey: Installation.Survey = try installation.survey()
+        sidecars = survey.sidecars
+        let outdated: [Controller.Daemon] =
+            (survey.needsNewNode ? [.node] : []) + (survey.needsNewRunner ? [.runner] : [])
+        return Controller.Survey(outdated: Set(outdated), leads: sidecars.map(\.leads))
+    }
+
+    private func restart(_ daemon: Controller.Daemon) throws {
+        let file: ReleaseFile = HostUpgrade.file(of: daemon)
+        let isLinked = daemon == .node && (try? RunningNode(directories).status().neighbours > 0) == true
+        if let process = installation.process(of: file), !Installation.end(process) {
             throw CommandError("\(file.rawValue) doesn't end", fix: "look at process \(process)")
         }
-        try start(file)
+        try start(daemon)
         // New sidecars have to hear of their callees, and the next host's work needs this one's heartbeat.
         if isLinked { _ = try RunningNode(directories).isLinked(within: 30) }
-        if file == .runner { try? DomainHosts.running(paths)?.waitUntilHeard() }
+        if daemon == .runner { try? DomainHosts.running(paths)?.waitUntilHeard() }
         say("\(file.rawValue) has restarted")
     }
 
-    private func start(_ file: ReleaseFile) throws {
-        if case let unit?? = stopped[file] {
+    private func start(_ daemon: Controller.Daemon) throws {
+        // A node that an earlier release has started lies in the runner's control group.
+        if let name = units[daemon], (daemon == .runner) == (name == "mesh-runner.service") {
             if geteuid() != 0 { setenv("XDG_RUNTIME_DIR", "/run/user/\(geteuid())", 0) }
-            if ServiceUnit(unit).control(["--quiet", "restart", unit]) {
-                _ = waitUntil(seconds: 10) { installation.process(of: file) != nil }
+            let unit = ServiceUnit(name)
+            // systemd refuses to start a unit that has failed several times in a row.
+            _ = unit.control(["--quiet", "reset-failed", name])
+            if unit.control(["--quiet", "restart", name]) {
+                _ = waitUntil(seconds: 10) { installation.process(of: HostUpgrade.file(of: daemon)) != nil }
             }
         }
-        if file == .node {
+        if daemon == .node {
             _ = try RunningNode(directories)
         } else {
             _ = try RunnerClient.started(directories).list()
         }
-        stopped.removeValue(forKey: file)
     }
 }

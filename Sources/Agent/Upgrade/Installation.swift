@@ -1,6 +1,7 @@
 // The directory of this host's executables, and the processes that run them, compared with a release.
 
 import AgentLogic
+import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -16,11 +17,14 @@ struct Installation {
     let directory = ProgramSearch.ownDirectory
     /// The digests that files and processes are to have.
     var wanted: [ReleaseFile: String]
+    /// Nil where the release is none, or a manager of 0.2.0 sends it.
+    private let debianPackage: DebianPackage?
     let digests = FileDigests()
 
-    init(_ paths: MeshPaths, for wanted: [ReleaseFile: String]) {
+    init(_ paths: MeshPaths, for request: UpgradeRequest) {
         self.paths = paths
-        self.wanted = wanted
+        wanted = request.digests
+        debianPackage = request.debianPackage
     }
 
     // MARK: Files
@@ -34,14 +38,17 @@ struct Installation {
     /// The files that have to come.
     func neededFiles() throws(CommandError) -> [ReleaseFile] {
         let outdated = outdatedFiles
-        guard !outdated.isEmpty else { return [] }
+        let isPackaged: Bool = DebianPackage.owns(ReleaseFile.launcher.path(in: directory))
+        // The right executables may lie under dpkg's record of another version, or of a failed installation.
+        let isMisrecorded: Bool =
+            isPackaged && geteuid() == 0 && debianPackage != nil && DebianPackage.installed != debianPackage
+        guard !outdated.isEmpty || isMisrecorded else { return [] }
         guard isWritable else {
             throw CommandError(
                 "\(directory) holds another release, and this user can't write there",
                 fix: "have root install the new one there, and repeat this command")
         }
-        let owner = try? ToolRun.run(["dpkg", "--search", ReleaseFile.launcher.path(in: directory)])
-        guard owner?.hasSucceeded == true else { return outdated }
+        guard isPackaged else { return outdated }
         guard wanted[.package] != nil else {
             throw CommandError(
                 "\(directory) holds another release, which belongs to a package",
@@ -83,12 +90,24 @@ struct Installation {
     /// The node or the runner; nil where none of this installation runs that this user may restart.
     func process(of file: ReleaseFile) -> pid_t? {
         guard file != .node || paths.domain == paths.state || geteuid() == 0,
-            let connection = try? FrameConnection(
-                file == .node ? paths.topicsSocket : paths.runnerSocket, of: file.rawValue,
-                frameBytesMaximum: 0),
-            let process = connection.peer
+            let process = Installation.listener(at: file == .node ? paths.topicsSocket : paths.runnerSocket)
         else { return nil }
         return Installation.directory(of: process) ?? directory == directory ? process : nil
+    }
+
+    static func listener(at socket: String) -> pid_t? {
+        guard let connection = try? FrameConnection(socket, of: "daemon", frameBytesMaximum: 0) else {
+            return nil
+        }
+        return connection.peer
+    }
+
+    /// False where the process doesn't end.
+    static func end(_ process: pid_t) -> Bool {
+        let pidfd: Int32 = mesh_pidfd_open(process)
+        defer { if pidfd >= 0 { close(pidfd) } }
+        kill(process, SIGTERM)
+        return pidfd < 0 || Poll.wait(for: .input(pidfd), milliseconds: 30_000) == .ready
     }
 
     /// The sidecars that run another release, and why some others stay as they are.
@@ -152,6 +171,9 @@ struct Installation {
         let survey = try survey()
         let isCurrent = files.isEmpty && survey.isCurrent
         var lines: [String] = isCurrent ? ["nothing is to be replaced"] : []
+        if files == [.package], let missing = try debianPackage?.missingDependencies(), !missing.isEmpty {
+            lines.append("installs \(missing.joined(separator: ", ")), which the package needs")
+        }
         if !files.isEmpty {
             let names = files == [.package] ? "the package" : files.map(\.rawValue).joined(separator: ", ")
             lines.append("installs \(names) in \(directory)")

@@ -144,6 +144,7 @@ final class FileDigests {
 /// The release that `mesh upgrade` was given.
 package struct ReleaseSource {
     package private(set) var files: [ReleaseFile: HeldFile] = [:]
+    package private(set) var debianPackage: DebianPackage?
 
     /// - Parameter path: a Debian package, an unpacked archive, or the directory of the executables.
     package init(_ path: String, _ paths: MeshPaths) throws {
@@ -162,6 +163,7 @@ package struct ReleaseSource {
                 fix: "name mesh's Debian package, or the directory of an unpacked archive")
         }
         try openExecutables(below: directory, of: path)
+        debianPackage = try DebianPackage(file: path)
     }
 
     private mutating func openExecutables(below top: String, of given: String) throws(CommandError) {

@@ -22,6 +22,8 @@ package struct UpgradeRequest: Equatable {
     package var id = ""
     /// SHA-256, for each executable and perhaps the package.
     package var digests: [ReleaseFile: String]
+    /// Lets a host judge the package before it has come.
+    package var debianPackage: DebianPackage?
     package var waitSeconds: Int
     package var readySeconds: Int
     package var files: [ReleaseFile] = []
@@ -56,7 +58,7 @@ package struct UpgradeRequest: Equatable {
             "digests": .list(ReleaseFile.allCases.map { digests[$0].map(JSON.text) ?? .null }),
             "wait": .number(waitSeconds), "ready": .number(readySeconds),
             "files": .list(files.map { .text($0.rawValue) }), "leaders": .bool(takesLeaders),
-            "skip": .number(skip),
+            "skip": .number(skip), "package": debianPackage?.json ?? .null,
         ])
     }
 }
@@ -74,5 +76,6 @@ extension UpgradeRequest {
         self.init(
             step: step, id: json["id"].text ?? "", digests: digests, waitSeconds: wait, readySeconds: ready,
             files: files, takesLeaders: json["leaders"].bool == true, skip: max(0, json["skip"].integer ?? 0))
+        debianPackage = DebianPackage(fields: json["package"].list.compactMap(\.text))
     }
 }

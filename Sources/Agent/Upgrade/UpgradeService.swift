@@ -24,7 +24,7 @@ package struct UpgradeService {
         throws
     {
         switch request.step {
-        case .plan: try send(try Installation(paths, for: request.digests).plan(request.waitSeconds))
+        case .plan: try send(try Installation(paths, for: request).plan(request.waitSeconds))
         case .receive:
             let lock = try lock()
             defer { close(lock) }

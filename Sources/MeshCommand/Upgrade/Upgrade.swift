@@ -49,8 +49,9 @@ struct Upgrade: Command {
 
     func answer() throws -> CommandOutput {
         let source = try ReleaseSource(release ?? ProgramSearch.ownDirectory, options.directories.paths)
-        let request = UpgradeRequest(
+        var request = UpgradeRequest(
             digests: source.files.mapValues(\.digest), waitSeconds: wait, readySeconds: readyWithin)
+        request.debianPackage = source.debianPackage
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.makePlans()

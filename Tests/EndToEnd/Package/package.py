@@ -18,19 +18,29 @@ def make_packages(folder):
     found = re.match(r"(.*\.deb): ", said.stdout.splitlines()[-1] if said.stdout else "")
     if said.returncode != 0 or not found:
         raise Failure(f"no package was made: {said.stdout}")
-    first, tree = f"{folder}/mesh.deb", f"{folder}/tree"
-    shutil.move(f"{PROJECT}/{found.group(1)}", first)
-    subprocess.run(["dpkg-deb", "-R", first, tree], check=True)
-
-    def pack(name, version):
-        subprocess.run(["sed", "-i", f"s/^Version: \\(.*\\)/Version: {version}/", tree + "/DEBIAN/control"], check=True)
-        subprocess.run(["dpkg-deb", "-Znone", "-b", tree, f"{folder}/{name}"], check=True, stdout=subprocess.DEVNULL)
-
-    pack("mesh-next.deb", r"\1.1")
+    shutil.move(f"{PROJECT}/{found.group(1)}", f"{folder}/mesh.deb")
+    repack(folder, "mesh-next.deb", r"\1.1")
     if os.path.exists(RELEASED):
-        subprocess.run(["tar", "-xf", RELEASED, "-C", tree + "/usr/bin"], check=True)
-        pack("mesh-released.deb", "0.1.0+20261224031811")
+        repack(folder, "mesh-released.deb", "0.1.0+20261224031811", f"tar -xf '{RELEASED}' -C usr/bin")
+
+
+def repack(folder, name, version, script=""):
+    """The folder's mesh.deb under another name and version, after a script has changed its tree."""
+    tree = f"{folder}/repacked"
+    subprocess.run(["dpkg-deb", "-R", f"{folder}/mesh.deb", tree], check=True)
+    subprocess.run(["sed", "-i", f"s/^Version: \\(.*\\)/Version: {version}/", tree + "/DEBIAN/control"], check=True)
+    subprocess.run(["sh", "-ec", script], cwd=tree, check=True)
+    subprocess.run(["dpkg-deb", "-Znone", "-b", tree, f"{folder}/{name}"], check=True, stdout=subprocess.DEVNULL)
     shutil.rmtree(tree)
+
+
+# Scripts for `repack`.
+LACKS_LIBRARY = r"sed -i 's/libsodium\.so\./libmissin.so./' usr/bin/mesh*"
+OTHER_BUILD = "for file in usr/bin/mesh*; do echo >>$file; done"
+
+
+def depending_on(name):
+    return f"sed -i 's/^Depends: /&{name}, /' DEBIAN/control; {OTHER_BUILD}"
 
 
 def runtime_into(root):

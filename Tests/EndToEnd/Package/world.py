@@ -73,7 +73,7 @@ class World:
         os.chmod(self.folder, 0o755)
         self.root = self.folder + "/root"
         self.group = f"{unified}/{os.path.basename(self.folder)}"
-        self.process = self.init = None
+        self.process = self.init = self.address = None
 
     def begin(self, *packages):
         """Starts to fetch the system."""

@@ -75,60 +75,37 @@ struct UpgradeTests {
         }
     }
 
-    @Test("a release that starts nothing, and a sidecar that hangs, lead back", arguments: Setting.one)
+    @Test(
+        "a release that starts nothing changes nothing, and a sidecar that hangs leads back",
+        arguments: Setting.one)
     func back(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let web = try await echo(in: mesh)
             let before = try await web.status()
             let good = try Executables.directory.get() + "/mesh-sidecar"
             let next = try await build("next", changing: [], in: mesh)
-            func upgrade(by script: String) async throws -> Outcome {
+            func upgrade(by script: String, ending: String) async throws -> Outcome {
                 unlink(next + "/mesh-sidecar")
                 try mesh.write("#!/bin/sh\n\(script)\n", to: next + "/mesh-sidecar", mode: 0o755)
                 let outcome = try await self.upgrade(mesh, [next, "--ready-within", "1"])
                 #expect(
-                    outcome.ending == .exited(1) && outcome.error.contains("former executables run again"),
+                    outcome.ending == .exited(1) && outcome.error.contains(ending),
                     "\(outcome)")
                 #expect(FileManager.default.contentsEqual(atPath: mesh.bin + "/mesh-sidecar", andPath: good))
                 return outcome
             }
-            #expect(try await upgrade(by: "exit 3").error.contains("can't start a workload"))
+            let broken = try await upgrade(by: "exit 3", ending: "so mesh stays as it is")
+            #expect(
+                broken.error.contains("can't start a workload") && !broken.output.contains("installed in"))
             #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
 
             // This sidecar passes the trial, and hangs under the launcher that runs already.
             let launcher = before["launcher_pid"].number ?? 0
-            let hung = try await upgrade(by: "[ $PPID = \(launcher) ] && exec sleep 600\nexec \(good) \"$@\"")
+            let hung = try await upgrade(
+                by: "[ $PPID = \(launcher) ] && exec sleep 600\nexec \(good) \"$@\"",
+                ending: "former executables run again")
             #expect(hung.error.contains("isn't ready after 1 s"), "\(hung)")
             #expect(try await web.status()["workload_pid"].number == before["workload_pid"].number)
-            #expect(try await answers(mesh))
-            _ = try await web.end()
-        }
-    }
-
-    @Test("a package's files are replaced by the package tool alone", arguments: [Setting(.veth, .root)])
-    func package(_ setting: Setting) async throws {
-        try Skip.unlessInstalled("dpkg-deb")
-        try await Mesh.with(setting) { mesh in
-            // This stand-in for dpkg comes first on the PATH, and claims to own the mesh's directory.
-            let standIn = """
-                #!/bin/sh
-                [ "$1" = --search ] && exit 0
-                dpkg-deb -x "$2" \(mesh.work)/unpacked && mv \(mesh.work)/unpacked/usr/bin/mesh-sidecar \(mesh.bin)
-                """
-            try mesh.write(standIn + "\n", to: mesh.bin + "/dpkg", mode: 0o755)
-            let web = try await echo(in: mesh)
-            let next = try await build("tree/usr/bin", changing: ["mesh-sidecar"], in: mesh)
-            try mesh.write(
-                "Package: mesh\nVersion: 9\nArchitecture: all\nMaintainer: none\nDescription: test\n",
-                to: "tree/DEBIAN/control")
-            let made = try await mesh.host("dpkg-deb", "--nocheck", "-Znone", "--build", "tree", "next.deb")
-            try #require(made.isSuccess, "\(made)")
-
-            let loose = try await upgrade(mesh, [next])
-            #expect(loose.ending == .exited(1) && loose.error.contains("name the new package"), "\(loose)")
-            let done = try await upgrade(mesh, ["next.deb"] + Self.patient)
-            #expect(done.isSuccess && done.output.contains("installs the package"), "\(done)")
-            #expect(UpgradeLoad.runs(try await web.status()["sidecar_pid"].number, next + "/mesh-sidecar"))
             #expect(try await answers(mesh))
             _ = try await web.end()
         }

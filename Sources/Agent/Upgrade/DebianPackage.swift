@@ -1,0 +1,154 @@
+// mesh as a Debian package: what a package needs, its installation beside other users of apt, and a copy of the installed one.
+
+import Glibc
+import HostClient
+import HostSupport
+import SystemIO
+
+package struct DebianPackage: Equatable {
+    let version: String
+    let architecture: String
+    /// As `apt-get satisfy` takes them.
+    let dependencies: String
+
+    private static let name = "mesh"
+    private static let format = "${Version}\\n${Architecture}\\n${Depends}\\n"
+    private static let lockFile = "/var/lib/dpkg/lock-frontend"
+    private static let lockSeconds = 600
+
+    var json: JSON { .list([version, architecture, dependencies].map(JSON.text)) }
+
+    init?(fields: [String]) {
+        guard fields.count >= 3 else { return nil }
+        (version, architecture, dependencies) = (fields[0], fields[1], fields[2])
+    }
+
+    init(file: String) throws(CommandError) {
+        let run: ToolRun = try Self.run(["dpkg-deb", "--show", "--showformat=" + Self.format, "--", file])
+        guard run.hasSucceeded, let read = DebianPackage(fields: run.outputLines) else {
+            throw CommandError("\(file) can't be read: \(run.lastFailure)", fix: "name mesh's Debian package")
+        }
+        self = read
+    }
+
+    /// Nil also where dpkg has left its installation unfinished.
+    static var installed: DebianPackage? {
+        let query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}\\n" + format, name]
+        guard let lines = try? run(query).outputLines, lines.first == "installed" else { return nil }
+        return DebianPackage(fields: Array(lines.dropFirst()))
+    }
+
+    static func owns(_ path: String) -> Bool { (try? run(["dpkg", "--search", path]))?.hasSucceeded == true }
+
+    // MARK: Dependencies
+
+    /// The packages that apt would add for this one. Throws where this host can't have it.
+    func missingDependencies() throws(CommandError) -> [String] {
+        let own: String = try Self.run(["dpkg", "--print-architecture"]).outputLines[0]
+        guard [own, "all"].contains(architecture) else {
+            throw CommandError(
+                "the package is for \(architecture), and this host is \(own)",
+                fix: "upgrade each kind of host by --host NAME, with its own package")
+        }
+        // apt does nothing beside an unfinished installation, which only dpkg can replace.
+        guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
+        return try satisfy(["--simulate"]).outputLines.filter { $0.hasPrefix("Inst ") }.map {
+            String($0.dropFirst(5).prefix { $0 != " " })
+        }
+    }
+
+    /// They are marked as automatic, so `apt autoremove` takes them away again after an upgrade that has failed.
+    func addDependencies(say: (String) -> Void) throws(CommandError) {
+        let missing: [String] = try missingDependencies()
+        guard !missing.isEmpty else { return }
+        close(try Self.lock(say: say))
+        let options = ["APT::Get::Build-Dep-Automatic=true", "DPkg::Lock::Timeout=\(Self.lockSeconds)"]
+        _ = try satisfy(options.flatMap { ["-o", $0] })
+        say("installed \(missing.joined(separator: ", ")), which the package needs")
+    }
+
+    private func satisfy(_ options: [String]) throws(CommandError) -> ToolRun {
+        let run: ToolRun = try Self.run(
+            ["apt-get", "satisfy", "--quiet", "--yes", "--no-remove", "--no-install-recommends"] + options
+                + ["--", dependencies])
+        guard !run.hasSucceeded else { return run }
+        // apt indents the lines that name unmet dependencies.
+        let unmet: [String] = run.outputLines.filter { $0.hasPrefix(" ") && $0.contains(":") }
+        let said: [Substring] = (unmet.prefix(3) + [run.lastFailure]).flatMap { $0.split(separator: " ") }
+        throw CommandError(
+            "apt can't install what the package needs: \(said.joined(separator: " "))",
+            fix: "run apt update on that host, or name a package that was built for its system")
+    }
+
+    // MARK: Installation
+
+    /// The package's scripts restart nothing, since the caller does that after its trial.
+    static func install(_ file: String, say: (String) -> Void) throws(CommandError) {
+        let lock: Int32 = try lock(say: say)
+        defer { close(lock) }
+        let run: ToolRun = try run(["DPKG_FRONTEND_LOCKED=1", "MESH_UPGRADE=1", "dpkg", "--install", file])
+        guard run.hasSucceeded else {
+            let said: String = run.errorOutput.split(separator: "\n").prefix(3).joined(separator: " ")
+            throw CommandError("dpkg has failed: \(said)", fix: "see /var/log/dpkg.log on that host")
+        }
+    }
+
+    /// Takes the lock that apt and unattended-upgrades hold while they work.
+    private static func lock(say: (String) -> Void) throws(CommandError) -> Int32 {
+        let file: Int32 = open(lockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o640)
+        guard file >= 0 else {
+            throw CommandError("\(lockFile) can't be opened: \(errorText(errno))", fix: "upgrade as root")
+        }
+        if lockf(file, F_TLOCK, 0) == 0 { return file }
+        say("waiting for apt's lock, which another program holds")
+        if waitUntil(seconds: lockSeconds, { lockf(file, F_TLOCK, 0) == 0 }) { return file }
+        close(file)
+        throw CommandError(
+            "another program has held \(lockFile) for \(lockSeconds) s", fix: "try again once it has ended")
+    }
+
+    /// Packs the installed files, scripts and description again. apt keeps no copy of a package that came as a file.
+    static func packInstalled(into file: String) throws(CommandError) {
+        let tree: String = file + ".tree"
+        _ = try? removeTree(tree)
+        defer { _ = try? removeTree(tree) }
+        let run: ToolRun = try run(["sh", "-ec", packingScript, "sh", name, tree, file])
+        guard run.hasSucceeded else {
+            throw CommandError(
+                "the installed package can't be kept as \(file): \(run.lastFailure)",
+                fix: "check that directory's room")
+        }
+    }
+
+    /// dpkg lists files that its own settings leave out, such as manual pages.
+    private static let packingScript = """
+        umask 022
+        mkdir -p -- "$2/DEBIAN"
+        dpkg-query --listfiles "$1" | while IFS= read -r path; do
+            if [ -d "$path" ]; then mkdir -p -- "$2$path"
+            elif [ -e "$path" ] || [ -L "$path" ]; then ln -P -- "$path" "$2$path" 2>/dev/null || cp -a -- "$path" "$2$path"
+            fi
+        done
+        for part in $(dpkg-query --control-list "$1"); do
+            cp -p -- "$(dpkg-query --control-path "$1" "$part")" "$2/DEBIAN/$part"
+        done
+        dpkg-query --status "$1" | sed '/^Status:/d; /^Config-Version:/d' >"$2/DEBIAN/control"
+        TMPDIR=${2%/*} dpkg-deb --root-owner-group -Znone --build "$2" "$3"
+        """
+
+    /// - Parameter words: may begin with variables.
+    private static func run(_ words: [String]) throws(CommandError) -> ToolRun {
+        // dpkg refuses to work without root's directories on the PATH.
+        let searchPath: String = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"
+        return try ToolRun.run(
+            ["env", "PATH=\(searchPath):/usr/sbin:/sbin", "DEBIAN_FRONTEND=noninteractive"] + words)
+    }
+}
+
+extension ToolRun {
+    fileprivate var outputLines: [String] {
+        output.split(separator: 10, omittingEmptySubsequences: false).map {
+            String(decoding: $0, as: UTF8.self)
+        }
+    }
+}

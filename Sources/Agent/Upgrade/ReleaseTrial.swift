@@ -1,0 +1,58 @@
+// Runs a release's executables once. Those for another processor, or that need other libraries, fail here before any workload
+// depends on them.
+
+import Glibc
+import HostClient
+import HostSupport
+import SystemIO
+import Workloads
+
+struct ReleaseTrial {
+    /// Holds the five executables.
+    let directory: String
+
+    private static let launch = ["--name", "mesh/upgrade-trial", "--join", "--", "true"]
+
+    /// Starts a workload beside the host's own, with its node and its policy.
+    func runOnHost() throws(CommandError) {
+        try run([(.command, ["--version"]), (.launcher, Self.launch)], variables: [])
+    }
+
+    /// Starts a node, a workload and a runner in directories of their own, which the host's workloads don't notice.
+    func runApart(from paths: MeshPaths) throws {
+        let (runtime, state) = (paths.runtime + "/trial", paths.upgradeDirectory + "/trial")
+        let own = MeshPaths(
+            runtime: runtime, state: state, config: state + "/config", cache: state + "/cache")
+        defer {
+            for socket in [own.runnerSocket, own.topicsSocket] {
+                if let process = Installation.listener(at: socket) { _ = Installation.end(process) }
+            }
+            for path in [runtime, state] { _ = try? removeTree(path) }
+        }
+        for path in [runtime, state] {
+            _ = try? removeTree(path)
+            try KeyFiles.makeDirectory(path)
+        }
+        try run(
+            [(.launcher, Self.launch), (.runner, ["--detach"]), (.command, ["ps"])],
+            variables: [
+                "MESH_RUNTIME_DIR=\(own.runtime)", "MESH_STATE_DIR=\(own.state)",
+                "MESH_CONFIG_DIR=\(own.config)", "MESH_CACHE_DIR=\(own.cache)",
+            ])
+    }
+
+    private func run(_ programs: [(ReleaseFile, [String])], variables: [String]) throws(CommandError) {
+        let deadline: Int = monotonicMilliseconds() + 60_000
+        for (file, arguments) in programs {
+            // The shell keeps `env` from taking a path with = for a variable.
+            let run: ToolRun = try ToolRun.run(
+                ["env"] + variables + ["sh", "-c", "exec \"$@\"", "sh", file.path(in: directory)] + arguments,
+                hasStalled: { monotonicMilliseconds() > deadline })
+            guard !run.hasSucceeded else { continue }
+            let said: String = run.errorOutput.split(separator: "\n").joined(separator: " ")
+            throw CommandError(
+                "the new release can't start a workload (\(said.isEmpty ? "\(file.rawValue): \(run.lastFailure)" : said))",
+                fix: "name a release that was built for this host")
+        }
+    }
+}
