@@ -212,7 +212,7 @@ struct LaunchPreparation {
 
     /// Relative paths would name different directories for each process that reads them.
     private static func refuseRelativeDirectories() throws(LaunchFailure) {
-        for name in ["MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR"] {
+        for name in MeshPaths.ownVariables {
             guard let directory = Directories.environment(name), !directory.hasPrefix("/") else { continue }
             throw LaunchFailure(
                 "\(name) is \(directory), which isn't a whole path", fix: "name the directory from / on")

@@ -46,10 +46,7 @@ package struct NodeUnit {
     }
 
     private var hasOwnDirectories: Bool {
-        [
-            "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR", "XDG_STATE_HOME",
-            "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
-        ].contains { (name: String) in getenv(name) != nil }
+        MeshPaths.areChanged(by: MeshPaths.ownVariables + MeshPaths.sessionVariables)
     }
 
     private func isWanted(by target: String) -> Bool {

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import SystemIO
+import Workloads
 
 package struct StartAtBoot {
     private let unit = ServiceUnit("mesh-runner.service")
@@ -47,11 +48,7 @@ package struct StartAtBoot {
             && unit.control(["start", unit.name])
     }
 
-    private var hasOwnDirectories: Bool {
-        ["MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR"].contains { (name: String) in
-            getenv(name) != nil
-        }
-    }
+    private var hasOwnDirectories: Bool { MeshPaths.areChanged(by: MeshPaths.ownVariables) }
 
     /// By the links that `systemctl enable` makes.
     private var isEnabled: Bool {

@@ -6,10 +6,18 @@ import Workloads
 
 extension MeshPaths {
     /// The directories of the user who runs this process.
-    package static func current() -> MeshPaths {
+    package static func current() -> MeshPaths { current(without: []) }
+
+    /// Whether these variables name other directories than a unit finds, which runs without them.
+    package static func areChanged(by variables: [String]) -> Bool {
+        current() != current(without: variables)
+    }
+
+    private static func current(without ignored: [String]) -> MeshPaths {
         let userID = geteuid()
         var paths = MeshPaths(
-            userID: userID, home: home(of: userID), environment: variable,
+            userID: userID, home: home(of: userID),
+            environment: { ignored.contains($0) ? nil : variable($0) },
             isUsable: { Directory.isPrivate($0, owner: userID) })
         paths.findDomain()
         return paths

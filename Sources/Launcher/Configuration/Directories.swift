@@ -7,7 +7,7 @@ import Workloads
 enum Directories {
     /// The directories of an account.
     ///
-    /// - Parameter overrides: variables that stand before the environment's.
+    /// - Parameter overrides: variables that stand before the environment's; an empty one hides it.
     static func paths(for account: Account, overrides: [String: String] = [:]) -> MeshPaths {
         var paths = MeshPaths(
             userID: account.userID, home: environment("HOME") ?? account.home,

@@ -2,20 +2,28 @@
 // limit or end of the service that happened to be first is the node's.
 
 import Glibc
+import Workloads
 
 enum NodeStartUnit {
     private static let name = "mesh-node.service"
-    /// The unit runs without these variables, so it can't be the node of other directories, or of a test.
-    private static let foreign = [
-        "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR", "MESH_LEAF_SECONDS",
-        "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", OwnEnvironment.moreName,
-    ]
+
+    /// The unit runs without mesh's variables, so it can't be the node of other directories, or of a test. The runner names
+    /// the usual directories to its children, which makes them no others.
+    private static var isResponsible: Bool {
+        let account: Account = .current()
+        let unset = (MeshPaths.ownVariables + MeshPaths.sessionVariables).map { ($0, "") }
+        return ["MESH_LEAF_SECONDS", OwnEnvironment.moreName].allSatisfy {
+            Directories.environment($0) == nil
+        }
+            && Directories.paths(for: account)
+                == Directories.paths(for: account, overrides: Dictionary(uniqueKeysWithValues: unset))
+    }
 
     /// - Returns: whether the service manager has started it; where not, somebody else must.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
         let session = Directories.environment("XDG_RUNTIME_DIR") ?? ""
-        guard !foreign.contains(where: { Directories.environment($0) != nil }),
+        guard isResponsible,
             Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private"),
             directories(isRoot ? "system" : "user").contains(where: { Directories.exists("\($0)/\(name)") }),
             case .found(let systemctl) = Programs.search(SystemText("systemctl"))

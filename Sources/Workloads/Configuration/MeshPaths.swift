@@ -71,6 +71,12 @@ package struct MeshPaths: Hashable, Sendable {
                 ?? (variable("XDG_CACHE_HOME") ?? home + "/.cache") + "/mesh")
     }
 
+    /// mesh's own variables that choose directories, and those of the XDG specification that a session may have.
+    package static let ownVariables = [
+        "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR",
+    ]
+    package static let sessionVariables = ["XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"]
+
     // MARK: Runtime
 
     package var nodeDirectory: String { runtime + "/node" }
