@@ -4,7 +4,8 @@
 //
 //   Time alone tells neither. A former home that is cut off goes on making backups, and a service that began again without data
 //   would push the good ones out. So each backup has a tag for each volume, with its id and epoch. Epochs begin again in a new
-//   domain, and the tag therefore also counts the ids in the order in which the repository has met them.
+//   domain, and the tag therefore also counts the ids in the order in which the repository has met them. It counts
+//   the backups too, since one may have been made by a clock that was months ahead.
 
 import Placement
 import Primitives
@@ -30,9 +31,10 @@ package struct BackupRules {
         var id: UInt64 = 0
         var generation: UInt64 = 0
         var epoch: UInt64 = 0
+        var number: UInt64 = 0
 
         static func < (left: Rank, right: Rank) -> Bool {
-            (left.generation, left.epoch) < (right.generation, right.epoch)
+            (left.generation, left.epoch, left.number) < (right.generation, right.epoch, right.number)
         }
     }
 
@@ -51,12 +53,11 @@ package struct BackupRules {
         if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
             return true
         }
+        guard let since = last.since(at: now) else { return true }
         return settings.contains { settings in
             var schedule: Schedule = settings.schedule
             if !schedule.isSet { try? schedule.read("@daily") }
-            return schedule.isDue(since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: now) {
-                offset($1)
-            }
+            return schedule.isDue(since: since, at: now) { offset($1) }
         }
     }
 
@@ -64,7 +65,12 @@ package struct BackupRules {
     package func newest(of volume: String) -> Backup? { ranked(volume).last?.backup }
 
     /// The backup that was made last.
-    package func last(of volume: String) -> Backup? { backups.last { $0.tags.contains(volume) } }
+    package func last(of volume: String) -> Backup? {
+        let all: [(backup: Backup, rank: Rank)] = ranked(volume)
+        let highest: UInt64? = all.map(\.rank.number).max()
+        let latest = Set(all.filter { $0.rank.number == highest }.map(\.backup))
+        return backups.last(where: latest.contains)
+    }
 
     /// The tags of a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH`.
     package func tags(of volumes: [String], _ lineages: [String: Lineage]) -> [String] {
@@ -77,7 +83,9 @@ package struct BackupRules {
                 let isBack: Bool =
                     top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
                 let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1
-                return BackupRules.prefix(volume) + "\(lineage.id):\(generation):\(lineage.point.epoch)"
+                let number: UInt64 = (ranks.map(\.number).max() ?? 0) + 1
+                return BackupRules.prefix(volume)
+                    + "\(lineage.id):\(generation):\(lineage.point.epoch):\(number)"
             }
     }
 
@@ -104,8 +112,9 @@ package struct BackupRules {
             let numbers: [UInt64] =
                 backup.tags.first { $0.hasPrefix(prefix) }?.dropFirst(prefix.count).split(separator: ":")
                 .compactMap { UInt64($0) } ?? []
-            return numbers.count < 3 || numbers[1] >= 1 << 62
-                ? nil : Rank(id: numbers[0], generation: numbers[1], epoch: numbers[2])
+            let number: UInt64 = numbers.dropFirst(3).first ?? 0
+            return numbers.count < 3 || max(numbers[1], number) >= 1 << 62
+                ? nil : Rank(id: numbers[0], generation: numbers[1], epoch: numbers[2], number: number)
         }
         let all: [Backup] = backups.filter { $0.tags.contains(volume) }
         var highest: Rank = all.compactMap(rank).first ?? Rank()

@@ -19,16 +19,20 @@ package enum HostMembership {
     /// The reason for which this host runs nothing, and its remedy; nil where there is none.
     package static func problem(_ paths: MeshPaths) -> Finding? {
         if let dismissal = dismissal(paths) { return .bad("host", dismissal.what, fix: dismissal.fix) }
-        guard let files = try? TrustFiles(paths), let issuer = expiredIssuer(files) else { return nil }
+        guard let files = try? TrustFiles(paths), let issuer = invalidIssuer(files) else { return nil }
+        let fault: String =
+            issuer.notAfter <= KeyFiles.now()
+            ? "expired at \(issuer.notAfter.rfc3339)" : "begins only at \(issuer.notBefore.rfc3339)"
         return .bad(
-            "host", "this host's certificate expired at \(issuer.notAfter.rfc3339), so nothing starts here",
+            "host", "this host's certificate \(fault), so nothing starts here",
             fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
     }
 
-    /// This host's certificate, if it has expired and a join token renews it. A manager renews its own, and a root that is kept
-    /// offline does it by `mesh trust sign`.
-    package static func expiredIssuer(_ files: TrustFiles) -> Certificate? {
-        guard let issuer = files.issuer, issuer.notAfter <= KeyFiles.now(), files.bundle.isLocal,
+    /// This host's certificate, if it isn't valid by this clock and a join token renews it. A manager renews its own, and a root
+    /// that is kept offline does it by `mesh trust sign`.
+    package static func invalidIssuer(_ files: TrustFiles) -> Certificate? {
+        guard let issuer = files.issuer, case let now = KeyFiles.now(),
+            issuer.notAfter <= now || now + Limits.peerClockSkew < issuer.notBefore, files.bundle.isLocal,
             !files.hasRootKey,
             !files.bundle.roster.managers.contains(where: { $0.hostKeyID == issuer.signingKey.keyID })
         else { return nil }

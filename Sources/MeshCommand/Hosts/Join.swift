@@ -50,7 +50,7 @@ struct Join: Command {
     func answer() throws -> CommandOutput {
         let code = try JoinTokenInput.read(words)
         let current = try TrustFiles(options.directories.paths)
-        if !leave, let current, let former = HostMembership.expiredIssuer(current) {
+        if !leave, let current, let former = HostMembership.invalidIssuer(current) {
             return try renew(former, of: current.bundle, by: code)
         }
         // mesh's own workloads for this domain end with it, and begin again in the next.

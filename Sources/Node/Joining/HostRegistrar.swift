@@ -214,7 +214,7 @@ struct HostRegistrar {
     /// (`IssuerDomain.needsRenewal`).
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
-        guard domain.rootKey == nil, now >= CertificateLifetime(of: certificate).half,
+        guard domain.rootKey == nil, now >= CertificateLifetime(of: certificate).renewal(at: now),
             let name = certificate.hostName
         else { return .done }
         let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)

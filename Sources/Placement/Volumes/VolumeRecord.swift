@@ -125,3 +125,11 @@ extension VolumeRecord.Backups {
         repository = more[3]?.asText ?? ""
     }
 }
+
+extension VolumeRecord.Backups {
+    /// The time from which the schedule counts. Nil where the last backup was made by a clock that was ahead.
+    package func since(at now: WallTime) -> WallTime? {
+        let limit = UInt64(clamping: now.seconds) + 3_600
+        return time > limit ? nil : WallTime(seconds: Int64(max(time, foundTime > limit ? 0 : foundTime)))
+    }
+}

@@ -115,8 +115,8 @@ extension VolumeRecord.Backups {
         }
         var schedule = settings.schedule
         if !schedule.isSet { try? schedule.read("@daily") }
-        let since = WallTime(seconds: Int64(max(time, foundTime)))
-        guard let due = time == 0 ? appliedAt : schedule.next(after: since, TimeZones.offset),
+        guard let since = since(at: now),
+            let due = time == 0 ? appliedAt : schedule.next(after: since, TimeZones.offset),
             due + Limits.backupDelayMaximum < now
         else { return nil }
         return "one was due at \(due.rfc3339); \(last)"

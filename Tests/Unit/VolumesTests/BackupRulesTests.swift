@@ -1,6 +1,8 @@
 import AgentLogic
 import Placement
+import Primitives
 import Testing
+import Workloads
 
 @Suite("The newest backup, and the expired ones")
 struct BackupRulesTests {
@@ -51,7 +53,26 @@ struct BackupRulesTests {
         ]
         let rules = BackupRules(tags.enumerated().map { .init(id: "\($0)", seconds: $0, tags: $1) })
         #expect(expired(rules, 7, 1) == ["1"])
-        #expect(rules.tags(of: ["p/data"], lineages(8, 3)) == ["p/data", "lineage=data:8:2:3"])
+        #expect(rules.tags(of: ["p/data"], lineages(8, 3)) == ["p/data", "lineage=data:8:2:3:1"])
+    }
+
+    @Test(
+        "a backup by a clock that was ahead is followed by the next one at once, and doesn't stay the newest")
+    func fromTheFuture() {
+        let ahead = BackupRules.Backup(
+            id: "ahead", seconds: 9_000_000, tags: ["p/data", "lineage=data:7:1:1:1"])
+        let tags = BackupRules([ahead]).tags(of: ["p/data"], lineages(7, 1))
+        let rules = BackupRules([.init(id: "right", seconds: 1_000, tags: tags), ahead])
+        #expect(rules.newest(of: "p/data")?.id == "right" && rules.last(of: "p/data")?.id == "right")
+        #expect(expired(rules, 7, 1) == ["ahead"])
+
+        func isOwed(made: UInt64, found: UInt64) -> Bool {
+            var last = VolumeRecord.Backups()
+            (last.time, last.foundTime) = (made, found)
+            return BackupRules.isOwed([BackupSettings()], after: last, at: WallTime(seconds: 1_000)) { _ in 0
+            }
+        }
+        #expect(isOwed(made: 9_000_000, found: 0) && !isOwed(made: 990, found: 9_000_000))
     }
 
     @Test("data that comes back after an accept is the newest again")
