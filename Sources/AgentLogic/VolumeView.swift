@@ -8,8 +8,11 @@ import Workloads
 package struct ViewedHost: Sendable {
     package let hostStatus: HostStatus
     package let isAlive: Bool
+    /// See `PlacedHost.silence`.
+    package let silence: UInt64?
 
-    package init(hostStatus: HostStatus, isAlive: Bool) {
+    package init(hostStatus: HostStatus, isAlive: Bool, silence: UInt64? = nil) {
+        self.silence = silence
         self.hostStatus = hostStatus
         self.isAlive = isAlive
     }
@@ -27,13 +30,22 @@ package struct VolumeView {
     package init(_ list: PlacedList, hosts: [ViewedHost], seen: [String: Int], now: Int) {
         self.list = list
         self.hosts = hosts
-        self.seen = seen
+        // A node counts a host as present until their connection times out, long after the last heartbeat.
+        let heard: [(String, Int)] = hosts.compactMap { host in
+            host.silence.map { (host.hostStatus.host, now - Int(clamping: $0)) }
+        }
+        self.seen = seen.merging(heard.filter { seen[$0.0] != nil }, uniquingKeysWith: min)
         self.now = now
         former = list.formerStatuses
     }
 
     package func status(of host: String) -> HostStatus? {
         hosts.first { $0.hostStatus.host == host }?.hostStatus
+    }
+
+    /// When a host's last known run began, also if it was given up since.
+    package func lastRun(of host: String) -> UInt64? {
+        (status(of: host) ?? former.first { $0.host == host })?.begun
     }
 
     package func isAlive(_ host: String) -> Bool {

@@ -218,6 +218,11 @@ package struct HostPlacer: Sendable {
         host == hostStatus.host || knowledge.isAlive(host, at: now)
     }
 
+    /// For how long a host that is taken for dead hasn't been heard, at least; nil for the others.
+    package func silence(of host: String, at now: MonotonicTime) -> MonotonicTime.Duration? {
+        isAlive(host, at: now) ? nil : knowledge.hosts[host].map { now - $0.heardAt }
+    }
+
     // MARK: Decisions
 
     /// Called at each heartbeat, including this host's. After a sleep it knows nothing of the others, and gives them time.

@@ -77,6 +77,8 @@ final class Runner {
     var leaseDeadlines: [Slot: MonotonicTime] = [:]
     /// See `giveUpStrandedChanges`.
     var strandedChanges: Set<Slot> = []
+    /// The volumes that were written from orders, as `NAMESPACE/NAME`.
+    var carriedVolumes: Set<String> = []
     var reloads: [Slot: Reload] = [:]
     var fetches: [WorkloadName: ImageFetch] = [:]
     /// An instance of each removed workload that has yet to end.
@@ -131,6 +133,7 @@ final class Runner {
     /// Runs until no workload is managed any more, or the runner is told to end. Running programs go on.
     func run() {
         recall()
+        carriedVolumes = findCarriedVolumes()
         var tokens = [UInt64](repeating: 0, count: 64)
         while true {
             if !isClosing {
@@ -203,6 +206,7 @@ final class Runner {
             sources[token] = nil
             close(pidfd)
             ended(name, process)
+            removeUncarriedVolumes()
         case .check(let name)?: takeCheck(name)
         case .ending(let ending)?: if ending.isOver() { forget(ending, token) }
         case .reload(let slot)?: takeReload(slot)
@@ -271,8 +275,7 @@ final class Runner {
         carryOut(
             supervisor.recall(
                 known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
-                end: end,
-                at: MonotonicTime.current()))
+                since: process == nil ? nil : record?.start, end: end, at: MonotonicTime.current()))
         schedule(known.spec, since: files.time(of: name.workload))
     }
 

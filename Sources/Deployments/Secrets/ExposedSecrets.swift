@@ -6,6 +6,7 @@ import Identity
 import Placement
 import Primitives
 import SidecarProtocol
+import Sites
 import SystemIO
 import Workloads
 
@@ -38,10 +39,43 @@ package enum ExposedSecrets {
             hasOthers
             ? "mesh: orders of workloads that \(host.name) may not run are sealed; it has read them only if it was in the domain beside a host of 0.1.0\n"
             : ""
-        guard !lines.isEmpty else { return others }
+        let shared: [String] = ofDomain(names: names, paths).map { Table.visible("  \($0)") + "\n" }
         return
-            "mesh: \(host.name) could read these, and every command; change the secret ones, and apply them again:\n"
-            + lines.joined() + others
+            (lines.isEmpty
+            ? ""
+            : "mesh: \(host.name) could read these, and every command; change the secret ones, and apply them again:\n"
+                + lines.joined())
+            + (shared.isEmpty ? "" : "mesh: \(host.name) may have these secrets too:\n" + shared.joined())
+            + others
+    }
+
+    /// The secrets that no file names, each with the way to replace it.
+    ///
+    /// - Parameter names: those that the host may run; empty for all.
+    private static func ofDomain(names: [IdentityPattern], _ paths: MeshPaths) -> [String] {
+        let mayRun = { (name: WorkloadName) in names.isEmpty || names.contains { $0.matches(name) } }
+        let backedUp: [String] = StoredOrders.specs(in: paths).filter {
+            mayRun($0.key) && $0.value.placement.data.backup?.keyID.isEmpty == false
+        }.keys.sorted().map(\.description)
+        var found: [String] = []
+        if !backedUp.isEmpty {
+            found.append(
+                "the key that mesh made for the backups of \(backedUp.joined(separator: ", ")): write password: and another to:, and apply that"
+            )
+        }
+        guard names.isEmpty || names.contains(.everything) else { return found }
+        if (try? SiteStore(paths))?[.authority] != nil {
+            found.append(
+                "the key of the sites' own authority, which its clients trust for every name: mesh site authority --replace"
+            )
+        }
+        let receivers: [String] = ((try? StoredAlerts(paths))?.settings.receivers ?? []).map(\.label)
+        if !receivers.isEmpty {
+            found.append(
+                "the addresses and tokens of the alerts (\(receivers.joined(separator: ", "))): change them there, and apply them again"
+            )
+        }
+        return found
     }
 
     private static func places(in spec: WorkloadSpec) -> [String] {

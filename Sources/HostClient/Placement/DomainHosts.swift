@@ -63,7 +63,9 @@ package struct DomainHosts {
     package func all() throws(CommandError) -> [Host] {
         guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
         return hosts.compactMap { host in
-            (try? HostStatus(canonical: host.hostStatus)).map { Host(hostStatus: $0, isAlive: host.isAlive) }
+            (try? HostStatus(canonical: host.hostStatus)).map {
+                Host(hostStatus: $0, isAlive: host.isAlive, silence: host.silence)
+            }
         }
     }
 
@@ -99,6 +101,10 @@ package struct DomainHosts {
     ) throws(CommandError) {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         order.hostKeyID = hostKeyID
+        if case .host(let name, PlacementOrder.removedDuty, _) = subject {
+            let view: VolumeView = try volumeView()
+            order.hostRun = view.lastRun(of: name)
+        }
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
         order.subject = subject.continuingLease(of: last?.spec, at: VolumeRecords.clock)
         // The order must be later than the last order and its fallback, whatever the hosts' clocks say.

@@ -36,7 +36,7 @@ package struct StoredAlerts {
             return [
                 .bad(
                     "alerts", "mesh-runner doesn't run, so this host sends none",
-                    fix: "mesh apply the file of the alerts")
+                    fix: "mesh ps starts it; see why it has ended: systemctl status mesh-runner")
             ]
         }
         guard !StoredAlerts.isWithoutRight(hosts) else {

@@ -16,6 +16,8 @@ package struct ReportedRefusal {
     package var count = 1
     /// The callee's configuration, where it runs on this host or the domain keeps it.
     @Boxed package var callee: WorkloadConfiguration?
+    /// Whether an order names the callee, so that nobody starts it by hand.
+    var isCalleeManaged = false
     /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
     var isForeseen = false
     /// Nil for the local host.
@@ -55,6 +57,9 @@ package struct ReportedRefusal {
 
     /// The remedy: from the callee's configuration if known, else from the record. An older record gets today's remedy.
     var fix: String? {
+        if isCalleeManaged, let callee = name("dst"), rule == Remedy.notRunning {
+            return "see where \(callee) runs, or why it doesn't: mesh why \(callee)"
+        }
         var refusal = Remedy.Refusal(
             rule: rule, direction: isOutbound ? .outbound : .inbound, source: name("src"),
             destination: name("dst"), address: record.json["dst"]["addr"].text ?? "",

@@ -32,6 +32,7 @@ package struct WhyReport {
         let told = RefusalList.toldOnce(refusals).prefix(last).map { refusal in
             guard let callee = refusal.name("dst") else { return refusal }
             var refusal = refusal
+            refusal.isCalleeManaged = StoredOrders.spec(of: callee, in: paths) != nil
             refusal.callee =
                 instances.first { $0.workload == callee.description }?.configuration
                 ?? (view.shared.contains(callee)

@@ -7,8 +7,10 @@ import Primitives
 import Workloads
 
 struct DomainWatch {
-    /// Since when each host is taken for dead.
-    private var silentSince: [String: MonotonicTime] = [:]
+    /// Since when each host is taken for dead, and its run at that time.
+    private var silentSince: [String: (time: MonotonicTime, run: UInt64)] = [:]
+    /// When the status of a later run came from such a host.
+    private var bootedAt: [String: MonotonicTime] = [:]
     /// Since when this host has heard the store without a break.
     private var awakeSince: MonotonicTime?
     private var lookedAt: MonotonicTime?
@@ -40,7 +42,7 @@ struct DomainWatch {
         awakeSince = since
         var view = AlertLedger.View(host: placing.host)
         view.living[placing.host] = placing.placer.hostStatus.begun
-        var (isComplete, silent) = (true, [String: MonotonicTime]())
+        var (isComplete, silent) = (true, [String: (time: MonotonicTime, run: UInt64)]())
         for hostStatus in placing.placer.others.sorted(by: { $0.host < $1.host }) {
             let host = hostStatus.host
             let isHeard = placing.reports.beating.contains(hostStatus.host)
@@ -51,15 +53,22 @@ struct DomainWatch {
                 continue
             }
             view.silent[host] = hostStatus.begun
-            silent[host] = silentSince[host] ?? now
-            let loss = DomainWatch.loss(of: hostStatus)
-            if now - (silent[host] ?? now) >= DomainWatch.timeout(with: hostStatus, isHeard: isHeard) {
+            let silence: (time: MonotonicTime, run: UInt64) = silentSince[host] ?? (now, hostStatus.begun)
+            silent[host] = silence
+            let loss = DomainWatch.loss(of: hostStatus, placing)
+            // The status of a host that has booted may come some seconds before its heartbeats.
+            let isBooting: Bool = silence.run != hostStatus.begun
+            if isBooting { bootedAt[host] = bootedAt[host] ?? now }
+            if now - (isBooting ? bootedAt[host] ?? now : silence.time)
+                >= DomainWatch.timeout(with: hostStatus, isHeard: isHeard && !isBooting)
+            {
                 view.troubles.append(loss)
             } else {
                 view.unknown.insert(loss.key)
             }
         }
         silentSince = silent
+        bootedAt = bootedAt.filter { silent[$0.key] != nil }
         view.managers = view.living.keys.filter { $0 == placing.host || managers.records[$0] != nil }.sorted()
         view.unknown.formUnion(incidents.map(\.trouble).filter { isUnknown($0, view, placing) }.map(\.key))
         let isAwaiting = awaitsHeartbeat(view, managers, at: now)
@@ -75,9 +84,12 @@ struct DomainWatch {
             ? Limits.rebootDuration : isHeard ? Limits.lossDuration : Limits.bootDuration
     }
 
-    private static func loss(of hostStatus: HostStatus) -> Trouble {
-        let names = Set(hostStatus.assignments.keys.map(\.workload)).filter { !$0.isMeshOwn }.sorted().map(
-            \.description)
+    private static func loss(of hostStatus: HostStatus, _ placing: Placing) -> Trouble {
+        // A host that shuts down gives up its assignments, and stays the home of its services.
+        let homed: [WorkloadName] = placing.works.values.filter { $0.isWanted && $0.home == hostStatus.host }
+            .map(\.workload)
+        let names = Set(hostStatus.assignments.keys.map(\.workload) + homed).filter { !$0.isMeshOwn }.sorted()
+            .map(\.description)
         let work = names.isEmpty ? "it ran no workload" : "it ran \(names.joined(separator: ", "))"
         return Trouble(.hostLost, on: hostStatus.host, "it doesn't answer; \(work)")
     }

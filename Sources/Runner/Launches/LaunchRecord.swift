@@ -10,6 +10,7 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
 import SystemIO
 
 struct LaunchRecord: Equatable {
@@ -28,6 +29,11 @@ struct LaunchRecord: Equatable {
         guard fields.count > 19, !"ZX".utf8.contains(fields[0].first ?? 0) else { return nil }
         self.process = process
         begun = String(decoding: fields[19] + [UInt8(ascii: " ")] + boot.prefix(36), as: UTF8.self)
+    }
+
+    var start: MonotonicTime {
+        let ticks: UInt64 = UInt64(begun.prefix { $0 != " " }) ?? 0
+        return MonotonicTime(nanoseconds: ticks * (1_000_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))))
     }
 
     /// The length is fixed, so that a record can overwrite an earlier one on a full disk.

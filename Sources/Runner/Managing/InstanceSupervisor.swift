@@ -145,10 +145,11 @@ package struct InstanceSupervisor: Sendable {
     ///
     /// - Parameters:
     ///   - process: the launch that runs since then.
+    ///   - since: when that launch began.
     ///   - end: of its last run, where it isn't started again after that.
     package mutating func recall(
         _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
-        end: ProcessEnd? = nil, at now: MonotonicTime
+        since: MonotonicTime? = nil, end: ProcessEnd? = nil, at now: MonotonicTime
     ) -> [Order] {
         let slot = Slot(spec.workload, number)
         let phase: Phase =
@@ -157,7 +158,7 @@ package struct InstanceSupervisor: Sendable {
         kept[slot] = Kept(
             slot: slot, spec: spec, placement: placement, isWanted: isWanted, phase: phase,
             lastEnd: process == nil ? end : nil, watches: process == nil ? [:] : spec.watches(at: now),
-            starts: process == nil ? 0 : 1, changedAt: now)
+            starts: process == nil ? 0 : 1, changedAt: min(since ?? now, now))
         return isWanted || process == nil ? [] : stop(slot, at: now)
     }
 

@@ -222,14 +222,14 @@ extension Placing {
             store?.nextCheckAt = MonotonicTime.current()
             facts.duty = .open
             facts.labels = [:]
-            placer.begin(after: UInt64(max(0, order.issuedAt.milliseconds)))
+            placer.begin(after: order.lastGivenUpRun)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
             facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
             facts.labels = labels
             guard scope == .host else { return }
             for (order, _) in orders.values where order.spec != nil { follow(order, isNew: false) }
         case .host(let name, PlacementOrder.removedDuty, _):
-            placer.forget(name, before: UInt64(max(0, order.issuedAt.milliseconds)))
+            placer.forget(name, before: order.lastGivenUpRun)
         case .host(let name, _, _): placer.readmit(name)
         }
     }

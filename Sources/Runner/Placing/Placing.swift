@@ -191,7 +191,9 @@ final class Placing {
     func hosts(at now: MonotonicTime) -> [PlacedHost] {
         guard isHeard(at: now), !awaitsKeys(at: now) else { return [] }
         return placer.allHosts.map {
-            PlacedHost(hostStatus: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now))
+            PlacedHost(
+                hostStatus: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now),
+                silence: placer.silence(of: $0.host, at: now).map { $0.milliseconds / 1_000 })
         }
     }
 }

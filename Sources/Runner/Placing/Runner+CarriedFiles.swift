@@ -20,6 +20,43 @@ extension Runner {
         for file in spec.files where !spared.contains(spec.title(ofVolume: file.volume)) {
             try put(file, of: spec.workload)
         }
+        carriedVolumes.formUnion(spec.generatedVolumes.map(spec.title(ofVolume:)))
+    }
+
+    /// The volumes that an earlier runner has written. Only a runner gives a single file such a name.
+    func findCarriedVolumes() -> Set<String> {
+        let directory: String = files.paths.volumesDirectory
+        let left: [String] = FileBytes.names(in: directory).flatMap { namespace in
+            FileBytes.names(in: "\(directory)/\(namespace)").filter(GeneratedVolume.isNameOfFile).map {
+                "\(namespace)/\($0)"
+            }
+        }.filter { title in
+            var status = stat()
+            return lstat("\(directory)/\(title)", &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+        }
+        let specs: [WorkloadSpec] = supervisor.kept.values.map(\.spec)
+        return Set(left + specs.flatMap { $0.generatedVolumes.map($0.title(ofVolume:)) })
+    }
+
+    /// A secret that was replaced or removed must not stay on the disk. An order that comes back brings its files along.
+    func removeUncarriedVolumes() {
+        // A program that is ending may still read its former files.
+        guard !carriedVolumes.isEmpty, !supervisor.kept.values.contains(where: \.phase.isEnding) else {
+            return
+        }
+        let ordered: [WorkloadSpec] = [own, placing].flatMap {
+            $0?.orders.values.compactMap(\.order.spec) ?? []
+        }
+        var unused: Set<String> = carriedVolumes
+        for spec in ordered + supervisor.kept.values.map(\.spec) where !unused.isEmpty {
+            unused.subtract(spec.files.map { spec.title(ofVolume: $0.volume) } + spec.volumes)
+        }
+        for title in unused where access("\(files.paths.lineageDirectory)/\(title)", F_OK) != 0 {
+            do throws(FileError) { _ = try removeTree("\(files.paths.volumesDirectory)/\(title)") } catch {
+                log("\(error)")
+            }
+        }
+        carriedVolumes.subtract(unused)
     }
 
     /// Writes a volume's file that came with an order, as it was on the applying host.

@@ -72,6 +72,7 @@ extension Runner {
             restartFrozenReaders(placing, at: now)
             if placing.isHeard(at: now) { giveUpStrandedChanges(placing) }
         }
+        if !changed.isEmpty { removeUncarriedVolumes() }
         if handsOverUntil == nil { startUpdates(placing, at: now) }
         return !orders.isEmpty
     }

@@ -5,6 +5,7 @@ import ConfigFiles
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Placement
 import Workloads
 
@@ -53,10 +54,38 @@ package enum BackupRestore {
                 fix: "look at it with restic")
         }
         try DiskSpace.sync(store.directory)
-        // Later backups reuse the typed key.
-        try typed?.keep(for: volumes.map(\.title), paths)
+        if let typed {
+            try typed.keep(for: volumes.map(\.title), paths)
+            try continueWith(typed, at: repository, of: volume, paths)
+        }
         for volume in volumes { try volume.replace(by: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallClock.now() - backup.seconds))
+    }
+
+    /// An apply before the restore has made a new key, which can't open the repository. The project's orders take the one that can.
+    private static func continueWith(
+        _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
+    ) throws {
+        guard let runner = try RunnerClient(paths),
+            let own = try VolumeGroup.known(paths).first(where: { $0.volumes.contains(volume.title) })?
+                .backups
+                .first, own.password.isEmpty, own.keyID != key.id,
+            // A host keeps a repository for each key.
+            own.host == nil, try place.map(BackupSettings.repository) ?? own.repository == own.repository
+        else { return }
+        for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
+            for member in try hosts.groups().flatMap(\.members) {
+                var spec: WorkloadSpec = member.spec
+                guard spec.workload.namespace == volume.namespace, hosts.mayOperate(spec.workload),
+                    let settings = spec.placement.data.backup, settings.repository == own.repository,
+                    settings.keyID == own.keyID
+                else { continue }
+                spec.placement.data.backup?.keyID = key.id
+                try hosts.send(.run(spec, isStopped: member.isStopped, turn: member.turn))
+                Notices.send(
+                    "note: the backups of \(spec.workload) go on with this key, in place of the new one\n")
+            }
+        }
     }
 
     /// Starts the service here where its home was given up.

@@ -56,7 +56,7 @@ struct ResticCommand {
             ?? CommandError(
                 "restic \(subcommand): \(ResticCommand.cause(in: run.errorOutput))",
                 fix:
-                    "check the place; older backups there need their own key, as password: or RESTIC_PASSWORD"
+                    "check the place; older backups there need their own key: password: in the file, or RESTIC_PASSWORD for a restore"
             )
     }
 

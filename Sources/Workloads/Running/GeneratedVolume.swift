@@ -23,7 +23,11 @@ package enum GeneratedVolume {
     /// Whether mesh gives such a name to any volume that it writes.
     package static func isName(_ name: String) -> Bool {
         (manifestPrefixes + composePrefixes).contains(where: name.hasPrefix)
-            || name.hasPrefix("file-") && [UInt8](hex: String(name.dropFirst(5)))?.count == 8
+            || isNameOfFile(name)
+    }
+
+    package static func isNameOfFile(_ name: String) -> Bool {
+        name.hasPrefix("file-") && [UInt8](hex: String(name.dropFirst(5)))?.count == 8
     }
 
     /// Whether mesh gives such a name to a volume with these files.

@@ -31,6 +31,11 @@ package struct PlacementOrder: Hashable, Sendable {
     package var isPause = false
     /// In the removal of a host: the key id of its issuer. Another machine may take its name later.
     package var hostKeyID: [UInt8]?
+    /// In an order that gives a host up: when its last run began, by its own clock, which may have been months ahead.
+    package var hostRun: UInt64?
+
+    /// An order that gives a host up means its runs that began until then, in milliseconds since 1970.
+    package var lastGivenUpRun: UInt64 { max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0) }
 
     package struct Origin: Hashable, Sendable {
         /// The host where the order was given.
@@ -127,6 +132,7 @@ extension PlacementOrder {
         static let origin: UInt64 = 64
         static let isPause: UInt64 = 140
         static let hostKeyID: UInt64 = 162
+        static let hostRun: UInt64 = 164
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
@@ -138,6 +144,7 @@ extension PlacementOrder {
             .array([.text($0.host), .members($0.predecessors, as: \.item)])
         }
         fields.known[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
+        fields.known[Key.hostRun] = hostRun.map { .unsigned($0) }
         if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
@@ -222,7 +229,7 @@ extension PlacementOrder {
         do {
             fields = try VersionedFields(
                 canonical: body, of: "placement order", keys: Key.domain...Key.subject,
-                later: [Key.origin, Key.isPause, Key.hostKeyID]
+                later: [Key.origin, Key.isPause, Key.hostKeyID, Key.hostRun]
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
@@ -232,6 +239,7 @@ extension PlacementOrder {
             subject: Subject(fields.item(Key.subject, "subject")))
         isPause = fields.isTrue(Key.isPause)
         hostKeyID = fields[Key.hostKeyID]?.asBytes
+        hostRun = fields[Key.hostRun]?.asCounter
         guard let parts = try? CBORFields(array: fields[Key.origin]), let host = parts[0]?.asText,
             parts[1]?.asMembers != nil
         else { return }

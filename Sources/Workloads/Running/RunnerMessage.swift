@@ -62,8 +62,11 @@ package struct PlacedHost: Hashable, Sendable {
     /// A `HostStatus`.
     package var hostStatus: [UInt8]
     package var isAlive: Bool
+    /// Of a host that is taken for dead: the seconds since its last heartbeat.
+    package var silence: UInt64?
 
-    package init(hostStatus: [UInt8], isAlive: Bool) {
+    package init(hostStatus: [UInt8], isAlive: Bool, silence: UInt64? = nil) {
+        self.silence = silence
         self.hostStatus = hostStatus
         self.isAlive = isAlive
     }
@@ -207,10 +210,7 @@ extension RunnerAnswer {
             case .done: .array([.unsigned(2)])
             case .refused(let why, let fix): .array([.unsigned(3), .text(why), .text(fix)])
             case .order(let order): .array([.unsigned(4), order.map { .bytes($0) } ?? .null])
-            case .hosts(let hosts):
-                .array([
-                    .unsigned(5), .array(hosts.map { .array([.bytes($0.hostStatus), .bool($0.isAlive)]) }),
-                ])
+            case .hosts(let hosts): .array([.unsigned(5), .array(hosts.map(\.item))])
             case .tell(let key, let value): .array([.unsigned(7), .text(key), .bytes(value)])
             case .placed(let list): .array([.unsigned(8), list.item])
             case .revision(let revision): .array([.unsigned(9), .unsigned(revision)])
@@ -237,7 +237,11 @@ extension RunnerAnswer {
 extension PlacedHost {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "host")
-        try self.init(hostStatus: fields.bytes(0), isAlive: fields.bool(1))
+        try self.init(hostStatus: fields.bytes(0), isAlive: fields.bool(1), silence: fields[2]?.asCounter)
+    }
+
+    fileprivate var item: CBOR {
+        .array([.bytes(hostStatus), .bool(isAlive)] + (silence.map { [.unsigned($0)] } ?? []))
     }
 }
 

@@ -82,6 +82,8 @@ extension Samples {
             .tell(key: "key", value: [1]),
         ]
         try add("runner-answer", answers)
+        try add(
+            "silent-host", [RunnerAnswer.hosts([PlacedHost(hostStatus: [1], isAlive: false, silence: 7)])])
     }
 
     mutating func addOrders() throws {
@@ -108,6 +110,7 @@ extension Samples {
         try add("signed-order", orders + [first, second], write: signed, read: given.trust.read)
         let removal = with(orders[2]) { $0.hostKeyID = filled(1, 16) }
         try add("removal-order", [removal], write: signed, read: given.trust.read)
+        try add("give-up-order", [with(orders[2]) { $0.hostRun = 9 }], write: signed, read: given.trust.read)
         try add("sealed-order", [orders[0], second]) { order in
             var sealing = given.sealing
             return sealing.seal(signed(order), under: order.key)
