@@ -37,7 +37,7 @@ struct DomainWorldTests {
         ]
         for event in usual { #expect(counts[event, default: 0] * 100 > seeds.count, "\(event)") }
         // Fewer than one seed in a hundred has these.
-        let rare: [DomainOutcome.Event] = [.repair, .lostHome]
+        let rare: [DomainOutcome.Event] = [.repair, .lostHome, .rejoining]
         for event in rare where seeds.count >= 10_000 { #expect(counts[event, default: 0] > 0, "\(event)") }
     }
 

@@ -10,9 +10,11 @@ struct DataHosts {
     static let declaring = "image: vol, command: [busybox, sleep, infinity], stop_signal: SIGKILL"
 
     let hosts: [Host]
+    /// Each host's disk before it has joined, by its name.
+    private(set) var newDisks: [String: String] = [:]
 
     /// Gives all hosts the images, and makes the others managers of the first one's domain.
-    init(_ hosts: [Host]) async throws {
+    init(_ hosts: [Host], savesDisks: Bool = false) async throws {
         self.hosts = hosts
         let maker = ImageMaker(mesh: hosts[0].mesh)
         let plain = try await maker.make("box", ["sh", "busybox"])
@@ -20,6 +22,7 @@ struct DataHosts {
         for host in hosts {
             try await type(host, "image", "import", host.receive(plain), "box")
             try await type(host, "image", "import", host.receive(declaring), "vol")
+            if savesDisks { newDisks[host.name] = try await host.saveDisk() }
         }
         guard hosts.count > 1 else { return }
         let code = try await hosts[0].invite("--managers", "--hosts", "\(hosts.count - 1)")

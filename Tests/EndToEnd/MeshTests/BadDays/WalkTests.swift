@@ -29,7 +29,8 @@ struct WalkTests {
             try ProcessInfo.processInfo.environment["MESH_WALK_SHAPES"].map(WalkShape.all) ?? WalkShape.own
         try await LocalNetwork.with("a", "b", "c") { hosts in
             var walk = Walk(
-                site: try await DataHosts(hosts), shape: shapes[seed % shapes.count], state: UInt64(seed))
+                site: try await DataHosts(hosts, savesDisks: true), shape: shapes[seed % shapes.count],
+                state: UInt64(seed))
             do { try await walk.run(steps: Self.steps) } catch {
                 throw HarnessError(
                     "seed \(seed), \(walk.shape), after \(walk.story.joined(separator: "; ")): \(error)")
@@ -42,7 +43,7 @@ struct WalkTests {
 private struct Walk {
     enum Step: CaseIterable {
         case apply, rollback, rename, addMount, shareMount, remove, move, drain, reboot, lose, cut, emptyDisk,
-            setBack
+            setBack, removeHost, replaceHost
     }
 
     let site: DataHosts
@@ -187,7 +188,7 @@ private struct Walk {
         case .reboot:
             await home.stopHard()
             try await home.boot()
-        case .lose, .cut: try await lose(home, isCut: step == .cut, typingOn: other)
+        case .lose, .cut, .removeHost, .replaceHost: try await lose(home, by: step, typingOn: other)
         case .emptyDisk, .setBack: try await damage(home, isEmptied: step == .emptyDisk, typingOn: other)
         }
         try await site.awaitAll()
@@ -222,23 +223,45 @@ private struct Walk {
         return found
     }
 
-    private func lose(_ home: Host, isCut: Bool, typingOn other: Host) async throws {
+    private mutating func lose(_ home: Host, by step: Step, typingOn other: Host) async throws {
         let services = try await copyAll(of: home)
         let mark = "uncopied-\(number)"
         let file = try #require(
             shape.services.first { $0.name == services[0] }.map(files)?.first { $0.contains("/rows.") } ?? "")
         if !file.isEmpty { try await site.inside(services[0], "echo \(mark) >'\(file).late'", from: home) }
-        if isCut { try await home.cutOff() } else { await home.stopHard() }
+        if step == .cut { try await home.cutOff() } else { await home.stopHard() }
         let screen = try await site.screen(other, with: "p/\(services[0]) waits")
-        try await site.follow("mesh hosts drain \(home.name) --off", on: screen, at: other)
-        if isCut { try await home.reconnect() } else { try await home.boot() }
-        try await site.type(other, "hosts", "uncordon", home.name)
+        if step == .lose || step == .cut {
+            try await site.follow("mesh hosts drain \(home.name) --off", on: screen, at: other)
+            if step == .cut { try await home.reconnect() } else { try await home.boot() }
+            try await site.type(other, "hosts", "uncordon", home.name)
+        } else {
+            try await site.follow("mesh hosts remove \(home.name)", on: screen, at: other)
+            try await rejoin(home, isReplaced: step == .replaceHost, by: other)
+            guard step == .removeHost else { return }
+        }
         try await eventually("\(home.name) to give its data up", within: DataHosts.slow) {
             let names =
                 (try? FileManager.default.contentsOfDirectory(atPath: home.mesh.state + "/lineage/p")) ?? []
             return names.isEmpty
         }
         if !file.isEmpty { try await site.shell(home, "grep -rqs \(mark) . /srv \(home.mesh.state)/volumes") }
+    }
+
+    /// A removed host comes back as it was, or a new machine with a checkout takes its name.
+    private mutating func rejoin(_ host: Host, isReplaced: Bool, by manager: Host) async throws {
+        if isReplaced {
+            try await host.setBack(to: try #require(site.newDisks[host.name]))
+            try await site.shell(host, shape.checkout)
+            usersFiles[host.name] = nil
+        } else {
+            try await host.boot()
+            try await eventually("\(host.name) to hear of its removal", within: DataHosts.slow) {
+                try await site.outcome(host, ["ps"]).error.contains("mesh join --leave")
+            }
+        }
+        try await site.type(
+            host, "join", "--leave", "--host", host.name, try await manager.invite("--managers"))
     }
 
     private mutating func damage(_ home: Host, isEmptied: Bool, typingOn other: Host) async throws {

@@ -81,6 +81,12 @@ final class DomainMachine {
     var steadySince = 0
     /// Whether the host runs 0.2.0, which drops lineages and machines.
     var isEarlier = false
+    /// A manager has revoked the host's key, so that no other host takes anything from it.
+    var isRemoved = false
+    /// When the host last joined again, in milliseconds since 1970. Earlier removals mean its former key.
+    var joinedAt: Int64 = 0
+    /// How far the clock is ahead at the next boot, in milliseconds.
+    var clockLead: UInt64 = 0
 
     init(index: Int, machine: UInt64, hosts: Int) {
         name = "h\(index)"

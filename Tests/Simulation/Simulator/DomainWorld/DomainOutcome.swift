@@ -21,7 +21,7 @@ package struct DomainOutcome: Sendable {
 
     package enum Event: Hashable, Sendable, CaseIterable {
         case copy, copySetAside, deletion, hold, takeover, repair, move, lostHome, acceptance, restoration
-        case crashBetweenSteps, lostAnswer
+        case crashBetweenSteps, lostAnswer, rejoining
         /// Two hosts write, after a person has declared a running host off.
         case twoWritersAfterOff
         /// Two hosts write, while a host whose whole state was set back or lost has yet to hear the others.

@@ -8,7 +8,12 @@ package struct DomainStep: Sendable, CustomStringConvertible {
     package enum Kind: Sendable, CaseIterable {
         case idle, takeImages, kill, killBetweenSteps, cut, loseAnswers, fillDisk
         case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
+        case bootAhead
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
+        case removeHost
+
+        /// A quarter of the seeds have these. The other seeds don't draw them, and so keep the histories that have shown faults.
+        fileprivate static let returns: [Kind] = [.bootAhead, .removeHost, .removeHost]
 
         var isCommand: Bool { Kind.allCases.drop { $0 != .move }.contains(self) }
 
@@ -77,8 +82,10 @@ package struct DomainScenario: Sendable, CustomStringConvertible {
         ])
         specs = DomainScenario.specs(of: services, data)
         // Each seed leaves half of the kinds out, so that the others meet more often.
-        let kinds: [DomainStep.Kind] = DomainStep.Kind.allCases.filter { $0 == .idle || pick([true, false]) }
-            .flatMap { Array(repeating: $0, count: $0.weight) }
+        let kinds: [DomainStep.Kind] =
+            DomainStep.Kind.allCases.filter { !DomainStep.Kind.returns.contains($0) }
+            .filter { $0 == .idle || pick([true, false]) }.flatMap { Array(repeating: $0, count: $0.weight) }
+            + (seed % 4 == 0 ? DomainStep.Kind.returns + [.kill, .cut] : [])
         let targets: [DomainStep.Target] =
             [.home, .home, .home, .holder, .holder] + (0..<count).map { .host($0) }
         steps = (0..<12).map { _ in

@@ -86,6 +86,13 @@ extension DomainWorld {
         }
     }
 
+    /// `mesh hosts remove`. Managers that remove each other make two domains, which this world doesn't have.
+    func removeHost(_ other: DomainMachine, from host: DomainMachine) throws {
+        guard !other.isEarlier, !hosts.contains(where: \.isRemoved) else { throw DomainFailure.refused }
+        try declareOff(other.name, insists: false, from: host)
+        other.isRemoved = true
+    }
+
     // MARK: mesh volume accept and restore
 
     /// The holds that `HeldVolume` finds.

@@ -40,6 +40,7 @@ extension DomainWorld {
         case .move: move(to: other, from: host)
         case .drain: try drain(other, from: host)
         case .drainOff: try declareOff(other, insists: step.variant % 2 == 0, from: host)
+        case .removeHost: try removeHost(find(step.other), from: host)
         case .uncordon: try send(.host(other, duty: HostStatus.Duty.open.rawValue, labels: [:]), from: host)
         case .stop, .restart: try setStopped(step.kind == .stop, named, from: host)
         case .remove: try removeServices(from: host)
@@ -61,6 +62,9 @@ extension DomainWorld {
         case .loseAnswers: lossyUntil = time + step.seconds
         case .fillDisk: host.fullUntil = time + step.seconds
         case .takeImages: takeImages()
+        case .bootAhead:
+            kill(host, seconds: step.seconds)
+            host.clockLead = 60 * 86_400_000
         default:
             kill(host, seconds: step.seconds)
             damageDisks(of: host, by: step)
@@ -119,14 +123,29 @@ extension DomainWorld {
             if host.isUp, host.isInUse(volumes) { kill(host, seconds: 1) }
             mount(host)
         }
+        if host.isRemoved, host.isUp,
+            hosts.contains(where: { $0.isUp && !$0.isRemoved && $0.side == host.side })
+        {
+            rejoin(host)
+        }
         guard !host.isUp, host.bootsAt <= time else { return }
         trace(host, "boots")
         host.memory = DomainMachine.Memory(
-            placer: HostPlacer(host: host.name, begun: readWallClock()), run: random.next(),
+            placer: HostPlacer(host: host.name, begun: readWallClock() + host.clockLead), run: random.next(),
             heardAt: time + 1,
             merged: Array(repeating: 0, count: hosts.count))
-        (host.isUp, host.steadySince) = (true, time)
+        (host.isUp, host.steadySince, host.clockLead) = (true, time, 0)
         merge(host.system.store, into: host)
+    }
+
+    /// As `Runner.standDown` at the first contact, and `mesh join --leave` some seconds later. Volumes, copies and their records stay.
+    private func rejoin(_ host: DomainMachine) {
+        trace(host, "hears of its removal")
+        kill(host, seconds: 1 + number(below: 12))
+        (host.isRemoved, host.joinedAt) = (false, Int64(readWallClock()))
+        host.system.store = StoreReplica()
+        ledger.noteAmnesia(of: host.index, among: hosts.count)
+        outcome.counts[.rejoining, default: 0] += 1
     }
 
     private func mount(_ host: DomainMachine) {

@@ -58,10 +58,12 @@ extension DomainWorld {
             placed.isRemoved = true
             host.memory.placer.take(placed)
             setWork(nil, of: name, on: host)
+        case .host(host.name, PlacementOrder.removedDuty, _) where order.issuedAt.milliseconds < host.joinedAt:
+            host.memory.placer.begin(after: order.lastGivenUpRun)
         case .host(host.name, let duty, _):
             host.memory.facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
         case .host(let name, PlacementOrder.removedDuty, _):
-            host.memory.placer.forget(name, before: UInt64(order.issuedAt.milliseconds))
+            host.memory.placer.forget(name, before: order.lastGivenUpRun)
         case .host(let name, _, _):
             host.memory.placer.readmit(name)
             if let status = host.memory.store.statuses[name] { host.memory.placer.take(status, at: now) }
@@ -90,6 +92,9 @@ extension DomainWorld {
         var order = PlacementOrder(
             domain: nil, issuedAt: WallTime(milliseconds: Int64(time)), subject: subject)
         order.subject = subject.continuingLease(of: host.memory.store.orders[order.key]?.spec, at: time)
+        if case .host(let name, PlacementOrder.removedDuty, _) = subject, !host.isEarlier {
+            order.hostRun = view(of: host).lastRun(of: name)
+        }
         if host.isEarlier, case .run(var spec, let isStopped, let turn) = order.subject {
             spec.placement.data.homeMachine = 0
             order.subject = .run(spec, isStopped: isStopped, turn: turn)

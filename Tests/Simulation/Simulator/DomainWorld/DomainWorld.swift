@@ -119,6 +119,7 @@ final class DomainWorld {
 
     func areLinked(_ one: DomainMachine, _ other: DomainMachine) -> Bool {
         one.isUp && other.isUp && one.side == other.side
+            && (one === other || !one.isRemoved && !other.isRemoved)
     }
 
     /// A request over a `HostLink`.
