@@ -25,7 +25,7 @@ class Network:
         own = os.stat("/proc/self/ns/net").st_ino
         while os.stat(f"/proc/{self.holder.pid}/ns/net").st_ino == own:
             time.sleep(0.01)
-        self.order("ip link add bridge type bridge && ip addr add 10.77.0.1/24 dev bridge && "
+        self.order("ip link add bridge address 02:00:00:00:00:01 type bridge && ip addr add 10.77.0.1/24 dev bridge && "
                    "ip link set bridge up && ip link set lo up")
 
     def order(self, script, process=None, check=True, seconds=60):
@@ -35,16 +35,23 @@ class Network:
             raise Failure(f"`{script}` ended with {said.returncode}: {said.stdout}")
         return said.stdout
 
-    def connect(self, process):
-        """Gives the network of that process an address, which it returns."""
-        self.count += 1
-        address = f"10.77.0.{self.count}"
-        port = f"port{self.count}"
-        self.order(f"ip link add {port} type veth peer name eth0 netns {process} && "
+    def connect(self, process, address=None):
+        """Gives the network of that process an address, which it returns. An address keeps its network card."""
+        if not address:
+            self.count += 1
+            address = f"10.77.0.{self.count}"
+        number = int(address.split(".")[-1])
+        port = f"port{number}"
+        self.order(f"ip link del {port} 2>/dev/null; "
+                   f"ip link add {port} type veth peer name eth0 address 02:00:00:00:00:{number:02x} netns {process} && "
                    f"ip link set {port} master bridge && ip link set {port} up")
         self.order(f"ip link set lo up && ip addr add {address}/24 dev eth0 && ip link set eth0 up && "
                    f"ip route add default via {ADDRESS}", process)
         return address
+
+    def switch(self, address, state):
+        """Pulls a machine's cable by "down", and puts it back by "up"."""
+        self.order(f"ip link set port{address.split('.')[-1]} {state}")
 
     def serve_images(self):
         """Debian's docker-registry, with a certificate that stands in registry.crt."""
