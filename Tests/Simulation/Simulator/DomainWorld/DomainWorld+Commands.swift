@@ -87,8 +87,16 @@ extension DomainWorld {
     }
 
     /// `mesh hosts remove`. Managers that remove each other make two domains, which this world doesn't have.
-    func removeHost(_ other: DomainMachine, from host: DomainMachine) throws {
-        guard !other.isEarlier, !hosts.contains(where: \.isRemoved) else { throw DomainFailure.refused }
+    func removeHost(_ other: DomainMachine, offFor seconds: Int, from host: DomainMachine) throws {
+        guard other !== host, !other.isEarlier, !hosts.contains(where: \.isRemoved) else {
+            throw DomainFailure.refused
+        }
+        // Few histories would name a host that is silent already.
+        if areLinked(host, other) {
+            kill(other, seconds: 5 + seconds)
+            run(seconds: 5)
+        }
+        guard isHeard(host) else { throw DomainFailure.noPower }
         try declareOff(other.name, insists: false, from: host)
         other.isRemoved = true
     }

@@ -40,7 +40,7 @@ extension DomainWorld {
         case .move: move(to: other, from: host)
         case .drain: try drain(other, from: host)
         case .drainOff: try declareOff(other, insists: step.variant % 2 == 0, from: host)
-        case .removeHost: try removeHost(find(step.other), from: host)
+        case .removeHost: try removeHost(find(step.other), offFor: step.seconds, from: host)
         case .uncordon: try send(.host(other, duty: HostStatus.Duty.open.rawValue, labels: [:]), from: host)
         case .stop, .restart: try setStopped(step.kind == .stop, named, from: host)
         case .remove: try removeServices(from: host)
