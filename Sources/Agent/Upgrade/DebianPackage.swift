@@ -42,8 +42,8 @@ package struct DebianPackage: Equatable {
 
     // MARK: Dependencies
 
-    /// The packages that apt would add for this one. Throws where this host can't have it.
-    func missingDependencies() throws(CommandError) -> [String] {
+    /// The packages that apt would add or upgrade for this one. Throws where this host can't have it.
+    func missingDependencies() throws(CommandError) -> [(name: String, isNew: Bool)] {
         let own: String = try Self.run(["dpkg", "--print-architecture"]).outputLines[0]
         guard [own, "all"].contains(architecture) else {
             throw CommandError(
@@ -52,19 +52,19 @@ package struct DebianPackage: Equatable {
         }
         // apt does nothing beside an unfinished installation, which only dpkg can replace.
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
-        return try satisfy(["--simulate"]).outputLines.filter { $0.hasPrefix("Inst ") }.map {
-            String($0.dropFirst(5).prefix { $0 != " " })
-        }
+        // `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`
+        let lines: [[Substring]] = try satisfy(["--simulate"]).outputLines.map { $0.split(separator: " ") }
+        return lines.filter { $0.count > 2 && $0[0] == "Inst" }.map { (String($0[1]), !$0[2].hasPrefix("[")) }
     }
 
-    /// They are marked as automatic, so `apt autoremove` takes them away again after an upgrade that has failed.
+    /// New ones are marked as automatic, so `apt autoremove` takes them away again after an upgrade that has failed.
     func addDependencies(say: (String) -> Void) throws(CommandError) {
-        let missing: [String] = try missingDependencies()
+        let missing: [(name: String, isNew: Bool)] = try missingDependencies()
         guard !missing.isEmpty else { return }
         close(try Self.lock(say: say))
-        let options = ["APT::Get::Build-Dep-Automatic=true", "DPkg::Lock::Timeout=\(Self.lockSeconds)"]
-        _ = try satisfy(options.flatMap { ["-o", $0] })
-        say("installed \(missing.joined(separator: ", ")), which the package needs")
+        _ = try satisfy(["-o", "DPkg::Lock::Timeout=\(Self.lockSeconds)"])
+        _ = try Self.run(["apt-mark", "auto"] + missing.filter(\.isNew).map(\.name))
+        say("installed \(missing.map(\.name).joined(separator: ", ")), which the package needs")
     }
 
     private func satisfy(_ options: [String]) throws(CommandError) -> ToolRun {

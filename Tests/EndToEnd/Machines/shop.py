@@ -176,7 +176,7 @@ class Shop(Machines):
 
     def join(self, name, manager, flags=""):
         rights = "--managers" if name in MANAGERS else "--may-run '*/*'"
-        token = json.loads(self.mesh(manager, f"invite --json {rights}"))["code"]
+        token = self.mesh(manager, f"invite {rights}").strip().splitlines()[-1]
         return self.mesh(name, f"join {flags} {token}")
 
     def volume(self, name):

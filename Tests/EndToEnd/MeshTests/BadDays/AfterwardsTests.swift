@@ -77,6 +77,7 @@ struct AfterwardsTests {
             try await second.apply(file, on: new)
             #expect(try await second.inside("db", "busybox cat /db/rows", from: new) == "1")
             try await second.type(new, "volume", "backup", volume)
+            await new.stopHard()
         }
     }
 }
