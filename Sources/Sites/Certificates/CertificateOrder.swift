@@ -46,7 +46,10 @@ package struct CertificateOrder {
     /// Whether the name lacks a certificate of its authority, or a new one is due.
     func isNeeded(in store: SiteStore, at now: Int) -> Bool {
         guard let held = store[.certificate, name], held.source == directory else { return true }
-        return now >= held.renewsAt || store.attempt(for: name)?.isForced == true
+        // A host whose clock was months ahead has dated it near its end, or beyond.
+        var dated: SiteRecord = held
+        if held.time > now { dated.time = held.begin }
+        return now >= dated.renewsAt || store.attempt(for: name)?.isForced == true
     }
 
     func isDue(in store: SiteStore, at now: Int) -> Bool {

@@ -18,8 +18,8 @@ struct SiteServer {
     private(set) var problem: CommandError?
     private(set) var signingProblem: CommandError?
     private(set) var blocked: [String: CommandError] = [:]
-    /// The config, the digest of all that it was made from, and when one of its certificates has to be renewed.
-    private var made: (configuration: CaddyConfiguration, source: String, until: Int)?
+    /// The config, the digest of all that it was made from, and the time in which none of its certificates is due or from the future.
+    private var made: (configuration: CaddyConfiguration, source: String, from: Int, until: Int)?
     /// The launch that has loaded or refused that config, with these ports.
     private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
     private var startingSince: Int?
@@ -162,24 +162,26 @@ struct SiteServer {
 
     private mutating func configuration(_ plan: SitePlan, _ store: SiteStore) -> CaddyConfiguration {
         let source = "\(plan.digest(.host)) \(plan.digest(.domain)) \(plan.routes.count) \(store.digest)"
-        if let made, source == made.source, WallClock.now() < made.until { return made.configuration }
+        let now: Int = WallClock.now()
+        if let made, source == made.source, made.from <= now, now < made.until { return made.configuration }
         var records = plan.acmeNames.compactMap { store[.certificate, $0] }
-        var until = Int.max
+        var (from, until) = (0, Int.max)
         signingProblem = nil
         if let root = store[.authority], !plan.ownAuthorityNames.isEmpty {
             do {
                 guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
                 let own = try OwnAuthority.certificates(for: plan.ownAuthorityNames, by: root, paths)
                 records = records + own
+                from = own.map(\.begin).max() ?? from
                 until = own.map(\.renewsAt).min() ?? until
             } catch {
-                (signingProblem, until) = (CommandError(error), WallClock.now() + 60)
+                (signingProblem, from, until) = (CommandError(error), now, now + 60)
             }
         }
         let configuration = CaddyConfiguration(
             plan: plan, certificates: records,
             thumbprint: store[.account]?.source)
-        made = (configuration, source, until)
+        made = (configuration, source, from, until)
         loaded = nil
         return configuration
     }
