@@ -139,7 +139,9 @@ extension HostPlacer {
         let reason: String
         if let launch {
             // An instance of a former version is updated before it is given to another host.
-            guard case .failing(let how) = launch.standing, launch.version == spec.version else { return nil }
+            guard case .failing(let how) = launch.standing, launch.version == spec.version,
+                launch.signs?.contains(.failed) != true
+            else { return nil }
             reason = how
         } else {
             let since = unstartedSince[slot] ?? now
@@ -176,13 +178,13 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// The other hosts that keep a slot and are presumed alive, and those where it has completed.
+    /// The other hosts that keep a slot and are presumed alive, and those where its run is over.
     private func otherHolders(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = claim(of: slot, by: host) else { return false }
             let mayLive = knowledge.living.contains(host) || knowledge.absent.contains(host)
             return claim.standing != .ending && mayLive
-                || claim.standing == .completed && claim.version == specs[slot.workload]?.version
+                || claim.isOver && claim.version == specs[slot.workload]?.version
         }
     }
 
@@ -217,6 +219,11 @@ extension HostPlacer {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
         else { return false }
+        if let claim = known.assignments[slot], claim.isOver, claim.version == spec.version,
+            !spec.isForEachHost
+        {
+            return false
+        }
         return known.duty == .drained && !spec.ignoresDuty || known.assignments[slot]?.standing == .leaving
             || !spec.placement.conditions.allSatisfy(known.meets)
     }

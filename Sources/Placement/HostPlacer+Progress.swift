@@ -121,7 +121,7 @@ extension HostPlacer {
             (host.duty != .drained || !hasOpenHost || spec.hasData(on: host))
                 && spec.placement.conditions.allSatisfy(host.meets)
         }.map(\.host)
-        return instances(of: spec).filter { hosts.contains($0.host) || $0.claim.standing == .completed }
+        return instances(of: spec).filter { hosts.contains($0.host) || $0.claim.isOver }
     }
 
     private func hasFailed(_ instance: PlacedInstance, in scope: OrderScope) -> Bool {

@@ -43,6 +43,8 @@ package struct HostStatus: Hashable, Sendable {
             self.standing = standing
         }
 
+        /// Whether the instance has had its one run, well or not. No other host repeats it.
+        package var isOver: Bool { standing == .completed || signs.contains(.failed) }
         /// Whether the instance is ready, or has done its work.
         var isServing: Bool { standing != .starting && standing != .ending }
         /// Whether its version works there.

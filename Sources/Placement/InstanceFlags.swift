@@ -19,6 +19,8 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     /// The instance has ended unexpectedly.
     package static let ended = InstanceFlags(rawValue: 16)
     package static let unhealthy = InstanceFlags(rawValue: 32)
+    /// The instance's program has failed, and its spec allows no further start.
+    package static let failed = InstanceFlags(rawValue: 64)
 
     package static let ready: InstanceFlags = [.started, .healthy, .settled]
     package static let completed: InstanceFlags = [.started, .succeeded, .settled]

@@ -22,7 +22,10 @@ package enum HostDuty {
 
     /// The workloads that run on a host. For a host that doesn't answer, only those that run nowhere else.
     package static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        let claims = try claims(of: host, hosts)
+        // A run that is over stays on record where it was.
+        let claims = Set(
+            try hostStatus(of: host, hosts).assignments.filter { !$0.value.isOver }.keys.map(\.workload)
+        ).sorted()
         guard try !isAlive(host, hosts) else {
             return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
         }

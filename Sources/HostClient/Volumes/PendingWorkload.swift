@@ -39,7 +39,7 @@ package struct PendingWorkload {
         // A host that has heard from no other can't know what runs.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
-            host.hostStatus.assignments.filter { host.isAlive || $0.value.standing == .completed }.keys
+            host.hostStatus.assignments.filter { host.isAlive || $0.value.isOver }.keys
         }
         let running = Set(claims.map(\.workload))
         var waiting: [PendingWorkload] = []

@@ -79,6 +79,7 @@ extension InstanceSupervisor {
             launch.standing = .ready
         } else {
             launch.standing = isClean ? .completed : .failing(text)
+            if !isClean, entry.lastEnd?.isOfProgram == true { signs.insert(.failed) }
         }
         launch.signs = signs
     }

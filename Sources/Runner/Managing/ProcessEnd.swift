@@ -26,6 +26,15 @@ package enum ProcessEnd: Hashable, Sendable {
         self = signal == 0 ? .exited(code: waitStatus >> 8 & 0xFF, said: said) : .killed(signal: signal)
     }
 
+    /// Whether the program has run. A launch that can't start it ends with 125 to 127, and another host may do better.
+    var isOfProgram: Bool {
+        switch self {
+        case .exited(let code, _): !(125...127).contains(code)
+        case .killed, .unhealthy, .exceeded: true
+        case .unseen, .notStarted: false
+        }
+    }
+
     /// Whether the program finished its work, or was asked to end: SIGHUP, SIGINT, SIGPIPE, SIGTERM.
     package var isClean: Bool {
         switch self {

@@ -18,7 +18,7 @@ extension Runner {
         }
         let placer = placing.placer
         return !placer.hostStatus.assignments.contains { slot, claim in
-            claim.standing != .completed && placing.works[slot.workload]?.home.isEmpty == true
+            !claim.isOver && placing.works[slot.workload]?.home.isEmpty == true
                 && placer.answers(to: slot.workload).contains { $0.host != placing.host && $0.isWilling }
         }
     }
