@@ -37,6 +37,7 @@ final class HostAgent {
     private var jobs: [pid_t: JobKey] = [:]
     private var connections: Set<pid_t> = []
     private var controller = VolumeController()
+    private var troubles = DomainTroubles()
 
     static func run() -> Never {
         do { try HostAgent().serve() } catch { log("the agent has ended", error) }
@@ -156,6 +157,7 @@ final class HostAgent {
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
         tidy(besides: known.filter { !$0.home.isEmpty })
+        if let view { try troubles.note(known, view, domain) }
     }
 
     /// Fetches the images for this host's copies, and removes the snapshots that no group needs.

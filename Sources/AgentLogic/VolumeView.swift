@@ -39,6 +39,25 @@ package struct VolumeView {
         former = list.formerStatuses
     }
 
+    /// The view of the other hosts once they have missed this one for a lease's time. No home has its lease renewed yet.
+    func without(_ lost: String) -> VolumeView {
+        var list: PlacedList = self.list
+        let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
+            ($0.workload, LeaseTerm(epoch: $0.placement.data.epoch, holder: $0.home))
+        }
+        let others: [ViewedHost] = hosts.map { host in
+            var status: HostStatus = host.hostStatus
+            for (name, term) in terms {
+                status.details.leases[name]?.isHeld = false
+                if term.holder == lost { status.details.leases[name]?.lapsed = term }
+            }
+            return ViewedHost(
+                hostStatus: status, isAlive: host.isAlive && status.host != lost, silence: host.silence)
+        }
+        if list.host == lost { list.host = others.first(where: \.isAlive)?.hostStatus.host ?? "" }
+        return VolumeView(list, hosts: others, seen: seen.merging([lost: now]) { $1 }, now: now)
+    }
+
     package func status(of host: String) -> HostStatus? {
         hosts.first { $0.hostStatus.host == host }?.hostStatus
     }

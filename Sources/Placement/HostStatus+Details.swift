@@ -13,6 +13,8 @@ extension HostStatus {
         package var operates: [String] = []
         /// Workloads that the host keeps for itself alone.
         package var own: Set<WorkloadName> = []
+        /// Workloads whose images it has. Empty on hosts of earlier releases.
+        package var imagesOf: Set<WorkloadName> = []
         /// The epochs of its volumes, and the copies that it keeps of other hosts' volumes.
         package var volumeRecords: [VolumeRecord] = []
         /// By `NAMESPACE/NAME`. Nil on hosts of earlier releases, which know neither lineages nor the roles of mounts.
@@ -56,6 +58,7 @@ extension HostStatus {
             static let volumeRecords: UInt64 = 120
             static let lineages: UInt64 = 122
             static let machine: UInt64 = 124
+            static let imagesOf: UInt64 = 126
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
             static let ports: UInt64 = 142
@@ -64,7 +67,7 @@ extension HostStatus {
         /// Passed over by hosts that don't know them.
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
-            Key.instances, Key.lineages, Key.machine,
+            Key.instances, Key.lineages, Key.machine, Key.imagesOf,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -85,9 +88,8 @@ extension HostStatus {
             fields[Key.pressure] = pressure.map(\.item)
             fields[Key.ports] = ports.map { .array($0.map(\.item)) }
             if !operates.isEmpty { fields[Key.operates] = .texts(operates) }
-            if !own.isEmpty {
-                fields[Key.own] = .array(
-                    own.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
+            for (key, names) in [(Key.own, own), (Key.imagesOf, imagesOf)] where !names.isEmpty {
+                fields[key] = .array(names.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
             }
         }
 
@@ -113,6 +115,9 @@ extension HostStatus {
             if fields.has(Key.operates) { operates = try fields.texts(Key.operates, "operated names") }
             for item in try fields.optionalArray(Key.own, name) {
                 own.insert(try CBORFields(array: item, of: "own workloads").workload(0))
+            }
+            for item in try fields.optionalArray(Key.imagesOf, name) {
+                imagesOf.insert(try CBORFields(array: item, of: "workloads with images").workload(0))
             }
         }
     }

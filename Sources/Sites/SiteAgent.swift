@@ -124,7 +124,7 @@ package final class SiteAgent {
         status.isShared = peers.haveExchanged(at: now)
         status.others = peers.problems
         if status != written, (try? status.write(paths)) != nil { written = status }
-        SiteTroubles.note(plan, store, paths)
+        SiteTroubles.note(plan, store, status, paths)
         peers.call(paths, at: now)
     }
 }

@@ -1,21 +1,19 @@
-// The certificates of sites that end soon, in a file from which the runner takes them for alerts.
+// Sites that aren't served, and certificates that end soon, in a file from which the runner takes them for alerts.
 
 import HostClient
 import HostSupport
 import Placement
 import Primitives
-import SystemIO
 import Workloads
 
 enum SiteTroubles {
-    /// A failed write is retried at the next check.
-    static func note(_ plan: SitePlan, _ store: SiteStore, _ paths: MeshPaths) {
+    static func note(_ plan: SitePlan, _ store: SiteStore, _ status: SiteStatus, _ paths: MeshPaths) {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
-        let troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
-        let bytes = CBOR.array(troubles.map(\.item)).encoded()
-        guard FileBytes.read(paths.siteTroublesFile, limit: bytes.count) != bytes else { return }
-        try? KeyFiles.makeDirectory(paths.alertsDirectory)
-        try? KeyFiles.replace(paths.siteTroublesFile, bytes)
+        var troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
+        if plan.isWanted, status.problem ?? status.signingProblem != nil {
+            troubles.append(Trouble(.site, on: "", "mesh check there has the reason"))
+        }
+        StoredAlerts.write(troubles, to: paths.siteTroublesFile, paths)
     }
 
     private static func trouble(of name: String, _ plan: SitePlan, _ store: SiteStore, at now: Int)
@@ -29,9 +27,12 @@ enum SiteTroubles {
             guard let facts = text.flatMap({ CertificateFacts(pem: $0) }) else { return nil }
             end = facts.end
         case .acme:
-            guard let order = CertificateOrder(plan.subject(of: name), in: plan),
-                let held = store[.certificate, order.name]
-            else { return nil }
+            guard let order = CertificateOrder(plan.subject(of: name), in: plan) else { return nil }
+            guard let held = store[.certificate, order.name] else {
+                return order.failure(in: store).map { _ in
+                    Trouble(.site, name, on: "", "mesh site list has the authority's answer")
+                }
+            }
             // Half of the time for its renewal has passed by then, also for a certificate that lasts a few days.
             end = held.end
             warning = min(warning, (held.end - held.begin) / 6)

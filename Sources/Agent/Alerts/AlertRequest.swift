@@ -80,7 +80,8 @@ struct AlertRequest {
                 case .hostLost: "mesh hosts"
                 case .unhealthy, .restarting, .failed: "mesh history \(trouble.name)"
                 case .disk, .memory: "mesh top"
-                case .backup, .copy, .setAside, .certificate: "mesh check on \(trouble.host)"
+                case .backup, .copy, .setAside, .certificate, .waiting, .takeover, .update, .site:
+                    "mesh check on \(trouble.host)"
                 }
             lines = [subject + trouble.text, "Since \(incident.since.shortText). See \(command)."]
         }

@@ -24,6 +24,14 @@ package struct StoredAlerts {
         status = read(paths.alertStatusFile).flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
     }
 
+    /// Leaves troubles for the runner. A failed write is retried at the caller's next look.
+    package static func write(_ troubles: [Trouble], to file: String, _ paths: MeshPaths) {
+        let bytes: [UInt8] = CBOR.array(troubles.map(\.item)).encoded()
+        guard FileBytes.read(file, limit: bytes.count + 1) != bytes else { return }
+        try? KeyFiles.makeDirectory(paths.alertsDirectory)
+        try? KeyFiles.replace(file, bytes)
+    }
+
     /// Whether this host is in a domain, and no manager of it.
     package static func isWithoutRight(_ hosts: DomainHosts?) -> Bool {
         hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false

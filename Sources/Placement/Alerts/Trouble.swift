@@ -2,12 +2,14 @@
 // people's servers.
 
 import Primitives
+import Workloads
 
 package struct Trouble: Hashable, Sendable {
     package enum Kind: String, Sendable, CaseIterable {
         case hostLost = "host-lost"
         case unhealthy, restarting, failed, disk, memory, backup, certificate, copy
         case setAside = "set-aside"
+        case waiting, takeover, update, site
 
         package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
     }
@@ -41,6 +43,10 @@ package struct Trouble: Hashable, Sendable {
         case .backup: "the backup of \(name) is late"
         case .copy: "the copy of \(name) is late"
         case .setAside: "a copy is set aside as \(name)"
+        case .waiting: "\(name) waits"
+        case .takeover: "no host would take \(name) over"
+        case .update: "the update of \(name) fails"
+        case .site: name.isEmpty ? "\(host) doesn't serve its sites" : "\(name) has no certificate"
         case .certificate: "the certificate of \(name) is ending"
         }
     }
@@ -73,6 +79,11 @@ package struct HostReport: Hashable, Sendable {
         else { return nil }
         self.init(revision: revision, troubles: fields.understood(1, as: Trouble.init))
     }
+}
+
+extension MeshPaths {
+    /// The agent writes the troubles of the domain's services there.
+    package var domainTroublesFile: String { alertsDirectory + "/domain" }
 }
 
 extension Limits {

@@ -11,6 +11,7 @@ struct HostTroubles {
     private let paths: MeshPaths
     private var others: [Trouble]
     private var copies = CopyTroubles()
+    private var reported = ReportedTroubles()
     private var memory = PressureWatch()
 
     /// - Parameter known: those that the former runner had found.
@@ -30,6 +31,15 @@ struct HostTroubles {
         for placing in placings where placing.scope == .domain {
             found += copies.look(as: host, Array(placing.works.values), placing.facts, known: others, at: now)
         }
+        found += placings.flatMap(\.facts.setbacks).compactMap { setback in
+            guard case .notUpdated = setback.cause else { return nil }
+            return Trouble(.update, "\(setback.workload)", on: host, "mesh check has the reason")
+        }
+        let files: [String] =
+            [paths.siteTroublesFile]
+            + (placings.contains { $0.scope == .domain } ? [paths.domainTroublesFile] : [])
+        let (written, own) = (files.flatMap { read($0, as: host) }, Set(found.map(\.key)))
+        found += reported.lasting(written, known: others, at: now).filter { !own.contains($0.key) }
         // A trouble keeps the figures of its beginning.
         let former = others
         let keys = Set(found.map(\.key))
@@ -97,11 +107,13 @@ struct HostTroubles {
         {
             found.append(Trouble(.certificate, "the domain's root", on: host, "it ends at \(root.rfc3339)"))
         }
-        let sites = FileBytes.read(
-            paths.siteTroublesFile, limit: Limits.alertFileBytesMaximum, followsLink: false)
-        guard let sites, let items = try? CBOR(canonical: sites).asArray else { return found }
         return found
-            + items.compactMap(Trouble.init).map { Trouble(.certificate, $0.name, on: host, $0.text) }
+    }
+
+    private func read(_ file: String, as host: String) -> [Trouble] {
+        let bytes = FileBytes.read(file, limit: Limits.alertFileBytesMaximum, followsLink: false)
+        guard let bytes, let items = try? CBOR(canonical: bytes).asArray else { return [] }
+        return items.compactMap(Trouble.init).map { Trouble($0.kind, $0.name, on: host, $0.text) }
     }
 }
 

@@ -61,7 +61,8 @@ extension Runner {
             details["reason"] = "unhealthy"
         }
         record(.end, slot, text, output: output, details: details)
-        guard !slot.workload.isMeshOwn else { return }
+        // mesh's own workloads end now and then, as when their host joins a domain.
+        guard !slot.workload.isMeshOwn || entry.failures >= Limits.failuresBeforeMove else { return }
         troubles.services.ended(entry, end, text, at: MonotonicTime.current())
     }
 

@@ -38,8 +38,14 @@ extension Placing {
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
         noteLineages()
+        facts.details.imagesOf = []
         for spec in orders.values.compactMap(\.order.spec) {
             facts.obstacles[spec.workload] = obstacle(to: spec)
+            if case let names = spec.imageNames, !names.isEmpty,
+                names.allSatisfy({ spec.storedImage($0, paths) != nil })
+            {
+                facts.details.imagesOf.insert(spec.workload)
+            }
         }
     }
 

@@ -8,7 +8,7 @@ struct DomainWorldTests {
         let environment: [String: String] = ProcessInfo.processInfo.environment
         if let seed = environment["MESH_TEST_SEED"].flatMap({ UInt64($0) }) { return seed...seed }
         if environment["MESH_TEST_QUICK"] != nil { return 1...2 }
-        return 1...(environment["MESH_TEST_LONG"] == nil ? 300 : 10_000)
+        return 1...(environment["MESH_TEST_LONG"] == nil ? 300 : 11_000)
     }
 
     @Test("no seed has two writers, destroys a write, starts on older data or stays down")
@@ -33,7 +33,7 @@ struct DomainWorldTests {
         // The seeds have exercised the intended events.
         let usual: [DomainOutcome.Event] = [
             .copy, .copySetAside, .deletion, .hold, .takeover, .move, .acceptance, .restoration,
-            .crashBetweenSteps, .lostAnswer,
+            .crashBetweenSteps, .lostAnswer, .forecast,
         ]
         for event in usual { #expect(counts[event, default: 0] * 100 > seeds.count, "\(event)") }
         // Fewer than one seed in a hundred has these.
@@ -61,6 +61,7 @@ struct DomainWorldTests {
         (.neverRetries, .recovers, 1),
         (.acceptsNothing, .recovers, 1),
         (.sharesUse, .startsOnNewest, 137),
+        (.neverTakesOver, .forecastHolds, 1),
     ]
 
     @Test("a defect on purpose is noticed", arguments: planted)

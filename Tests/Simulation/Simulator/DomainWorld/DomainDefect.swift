@@ -22,4 +22,6 @@ package enum DomainDefect: Hashable, Sendable, CaseIterable {
     case trustsRecords
     /// A volume counts as in use while a program uses another one of its group.
     case sharesUse
+    /// An agent drops the job of a takeover.
+    case neverTakesOver
 }

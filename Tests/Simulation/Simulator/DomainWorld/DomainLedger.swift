@@ -4,6 +4,8 @@ struct DomainLedger {
     struct Write {
         /// The epoch in which its program ran.
         let epoch: UInt64
+        /// In seconds since 1970.
+        let time: Int
         var isAcknowledged = false
     }
 
@@ -31,8 +33,8 @@ struct DomainLedger {
     /// For each host whose whole state was set back or lost, the hosts that it has yet to hear again.
     var unheard: [Int: Set<Int>] = [:]
 
-    mutating func add(epoch: UInt64) -> Int {
-        writes.append(Write(epoch: epoch))
+    mutating func add(epoch: UInt64, at time: Int) -> Int {
+        writes.append(Write(epoch: epoch, time: time))
         return writes.count - 1
     }
 

@@ -12,6 +12,8 @@ package struct DomainOutcome: Sendable {
         case movesAll
         /// After the faults each service runs with its copies, at the latest after the command that mesh prints.
         case recovers
+        /// From a settled state, a host's loss has the forecast's kind of outcome, and at most its age.
+        case forecastHolds
     }
 
     package struct Violation: Hashable, Sendable {
@@ -21,7 +23,7 @@ package struct DomainOutcome: Sendable {
 
     package enum Event: Hashable, Sendable, CaseIterable {
         case copy, copySetAside, deletion, hold, takeover, repair, move, lostHome, acceptance, restoration
-        case crashBetweenSteps, lostAnswer, rejoining
+        case crashBetweenSteps, lostAnswer, rejoining, forecast
         /// Two hosts write, after a person has declared a running host off.
         case twoWritersAfterOff
         /// Two hosts write, while a host whose whole state was set back or lost has yet to hear the others.

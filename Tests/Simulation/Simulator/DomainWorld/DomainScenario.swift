@@ -127,6 +127,7 @@ package struct DomainScenario: Sendable, CustomStringConvertible {
             world.run(seconds: step.pause)
         }
         if world.outcome.violation == nil { world.heal() }
+        if world.outcome.violation == nil { world.tryForecast() }
         return world.outcome
     }
 

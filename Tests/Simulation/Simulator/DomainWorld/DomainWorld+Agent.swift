@@ -57,6 +57,7 @@ extension DomainWorld {
         throws -> Bool
     {
         switch job.kind {
+        case .takeOver where defect == .neverTakesOver: break
         case .takeOver(let successor): return try takeOver(job, group, by: successor, from: host)
         case .repair(let home):
             if !group.takesOver { try call(home, from: host) { _ in } }

@@ -52,8 +52,10 @@ extension DomainWorld {
 
     // MARK: mesh hosts drain --off
 
-    /// - Parameter insists: whether the person adds `--yes`, and `--accept-age` or `--empty` as mesh suggests.
-    func declareOff(_ name: String, insists: Bool, from host: DomainMachine) throws {
+    /// - Parameters:
+    ///   - insists: whether the person adds `--yes`, and `--accept-age` or `--empty` as mesh suggests.
+    ///   - confirms: whether the person adds `--yes` alone.
+    func declareOff(_ name: String, insists: Bool, confirms: Bool = false, from host: DomainMachine) throws {
         let view: VolumeView = view(of: host)
         guard !view.isAlive(name) else { throw DomainFailure.refused }
         let consents: [Succession.Consent?] =
@@ -61,7 +63,8 @@ extension DomainWorld {
         let moves: [Succession] = host.memory.groups.filter { $0.home == name }.compactMap { group in
             consents.compactMap { try? Succession(of: group, consent: $0, view) }.first
         }
-        guard insists || !moves.contains(where: { $0.needsConfirmation(among: view.hosts) }) else {
+        guard insists || confirms || !moves.contains(where: { $0.needsConfirmation(among: view.hosts) })
+        else {
             throw DomainFailure.refused
         }
         ledger.declaredOff.insert(name)

@@ -21,7 +21,8 @@ extension DomainWorld {
                 continue
             }
             for volume in instance.spec.volumes {
-                let write: Int = ledger.add(epoch: host.system.lineages[volume]?.lineage?.point.epoch ?? 0)
+                let write: Int = ledger.add(
+                    epoch: host.system.lineages[volume]?.lineage?.point.epoch ?? 0, at: wallSeconds)
                 host.data.directories[volume]?.writes.append(write)
                 host.memory.instances[name]?.pending.append(write)
             }

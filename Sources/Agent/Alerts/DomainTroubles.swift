@@ -1,0 +1,40 @@
+// The troubles that take the agent's view of the domain, in a file from which the runner takes them for alerts.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct DomainTroubles {
+    private static let intervalMilliseconds = 10_000
+    private var nextLookAt = 0
+
+    /// Reasons are left out of the texts: they may name a user's files.
+    mutating func note(_ groups: [VolumeGroup], _ view: VolumeView, _ domain: DomainHosts) throws {
+        guard monotonicMilliseconds() >= nextLookAt, let own = view.status(of: view.list.host) else { return }
+        nextLookAt = monotonicMilliseconds() + DomainTroubles.intervalMilliseconds
+        var troubles: [Trouble] = []
+        // The first living host reports the services that none runs.
+        if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
+            == own.host
+        {
+            troubles += try PendingWorkload.all(domain).map {
+                Trouble(
+                    .waiting, "\($0.workload)", on: "",
+                    "no host runs it; mesh ps has the reason, and the commands")
+            }
+        }
+        let protected: [VolumeGroup] = groups.filter { $0.home == own.host && $0.copies > 1 }
+        for line in protected.isEmpty ? [] : LossForecast(losing: own, protected, view).lines {
+            guard let unmet = line.unmet else { continue }
+            troubles.append(
+                Trouble(
+                    unmet == .takeover ? .takeover : .copy, "\(line.workload)", on: "",
+                    "it wouldn't outlive \(own.host) as its file asks; mesh check has the reason"))
+        }
+        StoredAlerts.write(troubles, to: domain.runner.paths.domainTroublesFile, domain.runner.paths)
+    }
+}

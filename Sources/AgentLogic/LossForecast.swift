@@ -1,0 +1,207 @@
+// The effect of a host's loss on each service.
+//
+// Theory of operation
+//
+//   The forecast has no rules of its own. It makes the view that the other hosts would have once they had missed that host for
+//   a lease's time, and asks the code that would decide then: the placer, the lease, the `VolumeController`, and `Succession` for
+//   the command that a person would type.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct LossForecast {
+    package enum Outcome: Hashable, Sendable {
+        /// These hosts start the lost instances.
+        case restarts(on: [String])
+        /// No host takes some of the lost instances, and so many run afterwards.
+        case lacksHost(left: Int, obstacle: HostAnswer?)
+        case takesOver(by: String, age: Int?)
+        /// `mesh hosts drain --off` starts it there. The age is nil for a workload without data.
+        case waitsForCommand(on: String, age: Int?)
+        /// Newer data is on a silent host, so that command needs `--accept-age`.
+        case waitsForConsent(on: String, age: Int?)
+        /// That host has the copy, and can't start the service.
+        case blocked(on: String, reason: String?)
+        case waitsForBackup(age: Int, place: String)
+        /// A local mount keeps it on its host.
+        case waitsForHost(Mount)
+        case losesData
+        /// The host is one of too few voters, and the home has to end the service.
+        case losesLease
+        case needs(WorkloadName)
+
+        package var isDown: Bool {
+            switch self {
+            case .restarts, .takesOver: false
+            case .lacksHost(let left, _): left == 0
+            default: true
+            }
+        }
+    }
+
+    /// A protection that a file asks for.
+    package enum Protection: Sendable { case takeover, copies }
+
+    package struct Line: Sendable {
+        package let workload: WorkloadName
+        package let outcome: Outcome
+        /// The protection that the outcome falls short of.
+        package fileprivate(set) var unmet: Protection?
+        /// Whether the next host would depend on a registry, since no other host is known to have the images.
+        package fileprivate(set) var needsRegistry = false
+        /// Nil for a workload without a home.
+        package fileprivate(set) var group: VolumeGroup?
+    }
+
+    package let host: String
+    /// A line for each service that the loss touches, by their names.
+    package private(set) var lines: [Line] = []
+    private let before: VolumeView
+    private let after: VolumeView
+    private let placer: HostPlacer
+
+    /// - Parameter groups: of all workloads with a home. On a host alone they have none, and are all lost with it.
+    package init(losing lost: HostStatus, _ groups: [VolumeGroup], _ view: VolumeView) {
+        host = lost.host
+        before = view
+        after = view.without(lost.host)
+        placer = HostPlacer(viewing: after.list, after.hosts.map { ($0.hostStatus, $0.isAlive) })
+        if after.hosts.contains(where: \.isAlive) { lines = movedInstances(of: lost) }
+        for group in groups {
+            let isHome: Bool = group.home == host || group.home.isEmpty
+            guard let outcome = isHome ? withoutHome(group) : withoutVoter(group) else { continue }
+            lines += group.members.filter { isHome || !$0.isStopped }.map { member in
+                var line = Line(workload: member.spec.workload, outcome: outcome, group: group)
+                line.unmet = LossForecast.shortfall(of: outcome, for: group)
+                return line
+            }
+        }
+        for index in lines.indices { lines[index].needsRegistry = needsRegistry(lines[index], lost) }
+        inheritFromNeeds()
+        lines.sort { $0.workload < $1.workload }
+    }
+
+    // MARK: Instances without a home
+
+    private func movedInstances(of lost: HostStatus) -> [Line] {
+        let moves = Dictionary(grouping: placer.successors(of: lost), by: \.slot.workload)
+        return moves.filter { !IdentityPattern.meshOwn.matches($0.key) }.map { name, slots in
+            let hosts: [String] = slots.compactMap(\.host)
+            guard hosts.count < slots.count else {
+                return Line(workload: name, outcome: .restarts(on: Set(hosts).sorted()))
+            }
+            let answers: [HostAnswer] = placer.answers(to: name).filter { $0.verdict != .silent }
+            let staying: Int = after.hosts.filter(\.isAlive).reduce(0) { count, host in
+                count + host.hostStatus.assignments.keys.count { $0.workload == name }
+            }
+            return Line(
+                workload: name,
+                outcome: .lacksHost(left: staying + hosts.count, obstacle: answers.first { !$0.isWilling }))
+        }
+    }
+
+    // MARK: Groups
+
+    private func withoutHome(_ group: VolumeGroup) -> Outcome? {
+        // A stopped service without data loses nothing.
+        guard !group.volumes.isEmpty || !group.members.allSatisfy(\.isStopped) else { return nil }
+        if let mount = group.fixedMount { return .waitsForHost(mount) }
+        let copies: VolumeCopies = after.copies(of: group.volumes, home: host)
+        guard !group.home.isEmpty else { return withoutCopy(group) }
+        if let successor = takingOver(group) {
+            return blockage(of: group, on: successor)
+                ?? .takesOver(by: successor, age: copies.living(but: host).flatMap(copies.age))
+        }
+        if let succession = try? Succession(of: group, consent: nil, after) {
+            return blockage(of: group, on: succession.home)
+                ?? .waitsForCommand(on: succession.home, age: succession.data.flatMap(copies.age))
+        }
+        guard !group.volumes.isEmpty else { return .lacksHost(left: 0, obstacle: nil) }
+        guard let older = copies.living(but: host) else { return withoutCopy(group) }
+        return .waitsForConsent(on: older.host, age: copies.age(of: older))
+    }
+
+    /// The host that the controller of an operator's host would name, once its turn has come.
+    private func takingOver(_ group: VolumeGroup) -> String? {
+        let names: [WorkloadName] = group.members.map(\.spec.workload)
+        guard group.takesOver,
+            after.hosts.contains(where: { $0.isAlive && names.allSatisfy($0.hostStatus.details.mayOperate) })
+        else { return nil }
+        var (controller, local) = (VolumeController(), VolumeController.Local())
+        local.operated = Set(names)
+        let start = MonotonicTime(nanoseconds: 0)
+        for now in [start, start + .seconds(86_400)] {
+            for case .takeOver(let successor) in controller.decide([group], after, local, at: now).map(\.kind)
+            {
+                return successor
+            }
+        }
+        return nil
+    }
+
+    private func blockage(of group: VolumeGroup, on host: String) -> Outcome? {
+        guard let status = after.status(of: host) else { return nil }
+        if let reason = group.obstacle(on: status) { return .blocked(on: host, reason: reason) }
+        let names: [WorkloadName] = group.members.map(\.spec.workload)
+        return group.fits(status) && placer.hasRoom(on: status, for: names)
+            ? nil : .blocked(on: host, reason: nil)
+    }
+
+    private func withoutCopy(_ group: VolumeGroup) -> Outcome {
+        guard let settings = group.members.lazy.compactMap(\.spec.placement.data.backup).first,
+            settings.host != host, let volume = group.volumes.first,
+            let time = before.status(of: host)?.details.record(of: volume)?.backups.time, time > 0
+        else { return .losesData }
+        return .waitsForBackup(age: max(0, before.now - Int(clamping: time)), place: settings.repository)
+    }
+
+    private func withoutVoter(_ group: VolumeGroup) -> Outcome? {
+        guard group.takesOver else { return nil }
+        let isLost: Bool = group.members.contains { member in
+            after.list.lease(of: member.spec.workload, after.hosts)?.verdict == .noMajority
+                && before.list.lease(of: member.spec.workload, before.hosts)?.isHeld == true
+        }
+        return isLost ? .losesLease : nil
+    }
+
+    private static func shortfall(of outcome: Outcome, for group: VolumeGroup) -> Protection? {
+        let isWanted: Bool = !group.members.allSatisfy(\.isStopped)
+        return switch outcome {
+        case .takesOver: nil
+        case .waitsForCommand: group.takesOver && isWanted ? .takeover : nil
+        case .losesLease: .takeover
+        default: group.copies > 1 && !group.volumes.isEmpty ? .copies : nil
+        }
+    }
+
+    // MARK: Images and needs
+
+    private func needsRegistry(_ line: Line, _ lost: HostStatus) -> Bool {
+        switch line.outcome {
+        case .restarts, .takesOver, .waitsForCommand, .waitsForConsent:
+            lost.details.imagesOf.contains(line.workload)
+                && !after.hosts.contains {
+                    $0.isAlive && $0.hostStatus.details.imagesOf.contains(line.workload)
+                }
+        default: false
+        }
+    }
+
+    /// A service is of no use while one that it needs is down, however far away in the chain.
+    private mutating func inheritFromNeeds() {
+        var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
+        var rest: [PlacedList.Work] = before.list.works.filter { $0.isWanted && !$0.needs.isEmpty }
+        while let (index, need) = rest.indices.lazy.compactMap({ index -> (Int, Need)? in
+            rest[index].needs.first { $0.condition != .completed && down.contains($0.workload) }.map {
+                (index, $0)
+            }
+        }).first {
+            let name: WorkloadName = rest.remove(at: index).workload
+            guard down.insert(name).inserted else { continue }
+            lines.removeAll { $0.workload == name }
+            lines.append(Line(workload: name, outcome: .needs(need.workload)))
+        }
+    }
+}

@@ -1,0 +1,24 @@
+import Placement
+import Primitives
+import Testing
+
+@testable import Runner
+
+@Suite("Troubles that the agents report") struct ReportedTroublesTests {
+    private func at(_ seconds: UInt64) -> MonotonicTime { MonotonicTime(nanoseconds: 0) + .seconds(seconds) }
+
+    @Test(
+        "each counts once it has lasted its time without a break, and at once after a runner's restart",
+        arguments: [(Trouble.Kind.site, UInt64(30)), (.waiting, 60), (.takeover, 300), (.copy, 300)])
+    func delays(_ kind: Trouble.Kind, _ seconds: UInt64) {
+        let trouble = [Trouble(kind, "shop/db", on: "a", "")]
+        var reported = ReportedTroubles()
+        #expect(reported.lasting(trouble, known: [], at: at(0)) == [])
+        #expect(reported.lasting([], known: [], at: at(1)) == [])
+        #expect(reported.lasting(trouble, known: [], at: at(2)) == [])
+        #expect(reported.lasting(trouble, known: [], at: at(1 + seconds)) == [])
+        #expect(reported.lasting(trouble, known: [], at: at(2 + seconds)) == trouble)
+        var next = ReportedTroubles()
+        #expect(next.lasting(trouble, known: trouble, at: at(0)) == trouble)
+    }
+}
