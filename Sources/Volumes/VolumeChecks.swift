@@ -9,19 +9,24 @@ import Workloads
 package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
-        let own = ImageHost.ownName(paths)
         return volumesAside(hostStatuses, paths) + held(paths)
-            + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") }
-            + ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
-                let volume = group.volumes[0]
-                let record =
-                    group.home.isEmpty || group.home == own
-                    ? VolumeRecords(paths: paths).record(of: volume)
-                    : hostStatuses.first { $0.host == group.home }?.details.record(of: volume)
-                return (group.copies > 1 ? [copies(group, hostStatuses, record?.trouble ?? "")] : [])
-                    + takeover(group, paths)
-                    + (group.backups.isEmpty ? [] : [backups(group, record?.backups ?? .init(), paths)])
-            }
+            + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
+    }
+
+    /// The copies, takeovers and backups, with their ages. Unlike `findings`, this changes nothing.
+    package static func protections(_ paths: MeshPaths) -> [Finding] {
+        let hosts: [ViewedHost] = (try? DomainHosts.ofVolumes(paths)?.all()) ?? []
+        let own = ImageHost.ownName(paths)
+        return ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
+            let volume = group.volumes[0]
+            let record =
+                group.home.isEmpty || group.home == own
+                ? VolumeRecords(paths: paths).record(of: volume)
+                : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.record(of: volume)
+            return (group.copies > 1 ? [copies(group, hosts, record?.trouble ?? "")] : [])
+                + takeover(group, paths)
+                + (group.backups.isEmpty ? [] : [backups(group, record?.backups ?? .init(), paths)])
+        }
     }
 
     private static func held(_ paths: MeshPaths) -> [Finding] {
@@ -60,21 +65,32 @@ package enum VolumeChecks {
             return []
         }
         let text = "\(group.title): \(report.text)"
-        return [report.isReady ? .ok("takeover", text) : .note("takeover", text, fix: report.fix)]
+        return [report.isReady ? .ok("takeover", text) : .bad("takeover", text, fix: report.fix)]
     }
 
-    private static func copies(_ group: VolumeGroup, _ hostStatuses: [HostStatus], _ trouble: String)
-        -> Finding
-    {
-        let ages = hostStatuses.flatMap { hostStatus in
-            hostStatus.details.copies(of: group.volumes).map { "on \(hostStatus.host), \($0.age) old" }
+    private static func copies(_ group: VolumeGroup, _ hosts: [ViewedHost], _ trouble: String) -> Finding {
+        let held: [(host: ViewedHost, record: VolumeRecord)] = hosts.flatMap { host in
+            host.hostStatus.details.copies(of: group.volumes).map { (host, $0) }
+        }
+        let ages: [String] = held.map {
+            "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which doesn't answer"), \($0.record.age) old"
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
-        guard ages.count + 1 < group.copies || !trouble.isEmpty else { return .ok("copies", text) }
         if !trouble.isEmpty { return .bad("copies", text, fix: trouble) }
-        return hostStatuses.count(where: group.fits) < group.copies
-            ? .bad("copies", text, fix: "they need further hosts that may run it")
-            : .note("copies", text, fix: "the next one is on its way")
+        let usable: [VolumeRecord] = held.filter(\.host.isAlive).map(\.record)
+        // Five rounds. A service with a long pause runs ten times as long between two.
+        let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
+        let oldest: Int = WallClock.now() - 5 * Int(max(60, pause * 11))
+        if usable.count(where: { Int($0.time / 1_000) >= oldest }) + 1 >= group.copies {
+            return .ok("copies", text)
+        }
+        if usable.count + 1 >= group.copies {
+            return .bad("copies", text, fix: "they aren't renewed; try mesh volume copy \(group.volumes[0])")
+        }
+        let isPossible: Bool = hosts.count { $0.isAlive && group.fits($0.hostStatus) } >= group.copies
+        return .bad(
+            "copies", text,
+            fix: isPossible ? "the next one is on its way" : "they need further hosts that may run it")
     }
 
     private static func backups(_ group: VolumeGroup, _ noted: VolumeRecord.Backups, _ paths: MeshPaths)

@@ -5,7 +5,7 @@ extension PageFiles {
         'use strict';
         // By route: the last answer's JSON values and complaints, and when the next question is due.
         const sources = new Map();
-        const pauses = {ps: 2, logs: 2, hosts: 4, status: 10, why: 10, history: 10, edges: 15};
+        const pauses = {ps: 2, logs: 2, hosts: 4, status: 10, why: 10, check: 10, history: 10, edges: 15};
         const session = {host: '', skew: 0, trouble: ''};
 
         const chosen = () => /^#[a-z0-9-]+\/[a-z0-9-]+$/.test(location.hash) ? location.hash.slice(1) : '';
@@ -16,7 +16,7 @@ extension PageFiles {
 
         function routes() {
           const name = chosen();
-          return ['ps', 'hosts', ...(name ? [`logs?name=${name}`, `history?name=${name}`] : ['history']), 'edges', 'why', 'status'];
+          return ['ps', 'hosts', ...(name ? [`logs?name=${name}`, `history?name=${name}`] : ['check', 'history']), 'edges', 'why', 'status'];
         }
 
         async function load(route, source) {

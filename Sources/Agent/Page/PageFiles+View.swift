@@ -178,6 +178,27 @@ extension PageFiles {
           ]));
         }
 
+        const findingTones = {ok: 'ok', note: 'warn', bad: 'bad'};
+        const worstFirst = rows => ['bad', 'note', 'ok'].flatMap(state => rows.filter(row => row.state === state));
+        const advised = row => [row.text, row.fix && element('p.fix', row.fix)];
+
+        function lossSections({forecast = [], findings = []}) {
+          const losses = worstFirst(forecast.filter(row => fits(row.workload, row.lost, row.text)));
+          const protections = worstFirst(findings.filter(row => fits(row.subject, row.text)));
+          return [
+            section('If a host is lost', 'mesh check', element('div.card', !losses.length ? empty('check', 'No data is at stake.')
+              : table('losses', losses, 8, [
+                ['Host', 'short', row => badge(findingTones[row.state], row.lost)],
+                ['Service', 'name', row => link(row.workload)],
+                ['Result, and what helps', 'long', advised],
+              ]))),
+            protections.length > 0 && section('Copies and backups', 'mesh check', element('div.card', table('protections', protections, 8, [
+              ['Protection', 'short', row => badge(findingTones[row.state], row.subject)],
+              ['Services and ages', 'long', advised],
+            ]))),
+          ];
+        }
+
         function refusalSection(refusals, command) {
           return section('Refused', command, element('div.card', !refusals.length ? empty('why', 'Nothing was refused.')
             : table('refusals', refusals, 6, [
@@ -235,9 +256,15 @@ extension PageFiles {
         function overview(hosts, services) {
           const bad = services.filter(service => service.tone === 'bad').length, silent = hosts.filter(host => !host.here).length;
           const unsettled = services.filter(service => service.tone === 'warn').length;
-          const faults = [silent && `${count(silent, 'host')} silent`, bad && `${count(bad, 'service')} in trouble`].filter(Boolean);
+          const check = values('check')[0] ?? {}, atRisk = is => new Set((check.forecast ?? []).filter(is).map(row => row.workload)).size;
+          const failing = atRisk(row => row.state === 'bad') || (check.findings ?? []).filter(row => row.state === 'bad').length;
+          const exposed = atRisk(row => row.outcome === 'data-lost');
+          const faults = [silent && `${count(silent, 'host')} silent`, bad && `${count(bad, 'service')} in trouble`,
+            !silent && failing && `${count(failing, 'service')} not protected as asked`].filter(Boolean);
           const [tone, headline] = session.trouble || !values('ps').length ? ['idle', 'The state isn’t known']
             : faults.length ? ['bad', faults.join(', ')] : unsettled ? ['warn', `${count(unsettled, 'service')} not settled`]
+            : exposed ? ['warn', `The data of ${count(exposed, 'service')} is on one disk`]
+            : services.length && !values('check').length ? ['idle', 'All services run']
             : services.length ? ['ok', 'All is well'] : ['idle', 'Nothing runs yet'];
           const shown = services.filter(service => fits(service.label, service.host, service.state));
           document.title = `${headline} · mesh`;
@@ -248,6 +275,7 @@ extension PageFiles {
             element('div', session.trouble ? complaints() : [troubles(services, hosts), complaints()]),
             section('Hosts', 'mesh hosts', element('div.hosts', hosts.map(host => hostCard(host, shown, hosts.length > 4 ? 3 : 12)))),
             section('Services', 'mesh ps', serviceTable(shown)),
+            lossSections(check),
             callSection(knownCalls().filter(call => fits(call.from, call.to)), services, 'mesh edges'),
             refusalSection(knownRefusals().filter(refusal => fits(refusal.caller, refusal.tried, refusal.rule)), 'mesh why'),
             historySection('history', 'mesh history'),

@@ -4,10 +4,11 @@ import HostClient
 import HostSupport
 import Identity
 import Inspection
+import Volumes
 import Workloads
 
 enum PageReport {
-    case ps, status, hosts, edges, why
+    case ps, status, hosts, edges, why, check
     case history(WorkloadName?)
     case logs(WorkloadName)
 
@@ -28,6 +29,7 @@ enum PageReport {
         case ("hosts", nil): self = .hosts
         case ("edges", nil): self = .edges
         case ("why", nil): self = .why
+        case ("check", nil): self = .check
         case ("history", _): self = .history(workload)
         case ("logs", let workload?): self = .logs(workload)
         default: return nil
@@ -54,6 +56,13 @@ enum PageReport {
         case .hosts: answer.text = "\(try HostsReport(paths).json)\n"
         case .edges: answer = try EdgesReport.answer(about: nil, hosts: all, as: .json, paths)
         case .why: answer = try WhyReport(about: nil, hosts: all, paths).answer(last: 100, isJSON: true)
+        case .check:
+            let findings: [Finding] = VolumeChecks.protections(paths)
+            let facts = JSON.object([
+                "findings": .list(findings.map(\.json)),
+                "forecast": .list(try ForecastReport(paths).rows.map(\.json)),
+            ])
+            answer.text = "\(facts)\n"
         case .history(let workload):
             let report = HistoryReport(names: workload.map { ["\($0)"] } ?? [], last: 100)
             answer = try report.answer(paths, isJSON: true)

@@ -26,6 +26,14 @@ package struct ComposeNeeds {
     package func complete(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
         throws(CommandError)
     {
+        try bringImages(workloads, among: project)
+        try writeFiles(workloads)
+    }
+
+    /// Leaves nothing but images behind.
+    package func bringImages(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
+        throws(CommandError)
+    {
         // With --pull, a workload's own image is fetched below.
         let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).follow(followed.flatMap { $0.compose?.followedImages ?? [] })
@@ -46,9 +54,17 @@ package struct ComposeNeeds {
         for service in services where service.build != nil {
             try builds.build(try ImageArgument.name(service.configuration.image.name))
         }
+    }
+
+    /// Writes nothing unless all secrets and configs can be read.
+    package func writeFiles(_ workloads: [AppliedWorkload]) throws(CommandError) {
+        var files: [(file: ComposeWorkload.ManagedFile, content: [UInt8], namespace: String)] = []
         for case let workload? in workloads.map(\.compose) {
-            for file in workload.files { try keep(file, of: workload.configuration.workload.namespace) }
+            for file in workload.files {
+                files.append((file, try content(of: file), workload.configuration.workload.namespace))
+            }
         }
+        for (file, content, namespace) in files { try keep(file, content, of: namespace) }
         try SharedVolumes.adopt(workloads, in: paths)
         BindDirectories.make(workloads, in: paths)
     }
@@ -75,16 +91,20 @@ package struct ComposeNeeds {
 
     // MARK: Files
 
+    private func content(of file: ComposeWorkload.ManagedFile) throws(CommandError) -> [UInt8] {
+        switch file.content {
+        case .text(let text): Array(text.utf8)
+        case .copy(let path): try FileContent.read(path, atMost: 64 << 20)
+        case .output(let command): try SecretSources.output(of: command)
+        }
+    }
+
     /// A volume that is one file.
-    private func keep(_ file: ComposeWorkload.ManagedFile, of namespace: String) throws(CommandError) {
+    private func keep(_ file: ComposeWorkload.ManagedFile, _ content: [UInt8], of namespace: String)
+        throws(CommandError)
+    {
         let location = paths.volumeDirectory(file.name, of: namespace)
         try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
-        let content: [UInt8]
-        switch file.content {
-        case .text(let text): content = Array(text.utf8)
-        case .copy(let path): content = try FileContent.read(path, atMost: 64 << 20)
-        case .output(let command): content = try SecretSources.output(of: command)
-        }
         let draft = "\(location).\(getpid())"
         try FileContent.write(content, to: draft)
         guard Durable.sync(draft) else { throw DiskSpace.failure(location) }

@@ -4,7 +4,7 @@ package struct Finding: Equatable {
         case ok
         /// Something works less well, or not for everybody.
         case note
-        /// mesh-launch can't work, or an instance is about to fail.
+        /// Something doesn't work, or wouldn't when it is needed.
         case bad
     }
 
@@ -13,6 +13,13 @@ package struct Finding: Equatable {
     package let text: String
     /// The remedy; empty if none is needed.
     package let fix: String
+
+    package init(subject: String, state: State, text: String, fix: String) {
+        self.subject = subject
+        self.state = state
+        self.text = text
+        self.fix = fix
+    }
 
     package static func ok(_ subject: String, _ text: String) -> Finding {
         Finding(subject: subject, state: .ok, text: text, fix: "")

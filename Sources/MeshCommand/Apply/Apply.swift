@@ -2,8 +2,10 @@
 
 import ArgumentParser
 import Deployments
+import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Images
 import Volumes
 import Workloads
@@ -67,11 +69,7 @@ struct Apply: Command {
         try applied.alerts?.refuse(options.directories.value, isDryRun: diff)
         try OwnedNames.refuse(
             AppliedPlacement.complete(applied.workloads, on: host), options.directories.value, isDryRun: diff)
-        if !diff {
-            try ComposeNeeds(paths: paths, isFresh: pull, rebuilds: build).complete(applied.workloads)
-        }
-        try applied.manifests?.prepare(in: paths, isDryRun: diff)
-        try applied.takeImages(in: paths, pulls: !diff, isFresh: pull)
+        try prepare(&applied)
         try applied.assignRoles(paths)
         applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
@@ -108,8 +106,50 @@ struct Apply: Command {
             }
             .joined() + answer.warning
             + (advice.map { "note: \($0)\n" } ?? "")
+        if !diff, !options.json { Apply.addForecast(of: workloads.map(\.spec), to: &answer, paths) }
         if let invitation { answer.text += "\n" + invitation.text }
         return answer
+    }
+
+    /// Brings the images, and writes the project's files once nothing can refuse it any more.
+    private func prepare(_ applied: inout AppliedFiles) throws {
+        let paths: MeshPaths = options.directories.paths
+        try applied.manifests?.prepare(in: paths, isDryRun: true)
+        let needs = ComposeNeeds(paths: paths, isFresh: pull, rebuilds: build)
+        let asRead: [AppliedWorkload] = applied.workloads
+        if !diff { try needs.bringImages(asRead) }
+        try applied.takeImages(in: paths, pulls: !diff, isFresh: pull)
+        guard !diff else { return }
+        try rehearse(applied)
+        try needs.writeFiles(asRead)
+        try applied.manifests?.prepare(in: paths, isDryRun: false)
+    }
+
+    /// Scripts read the lines about workloads, so they get only a note, and only about data at risk.
+    private static func addForecast(
+        of specs: [WorkloadSpec], to answer: inout CommandOutput, _ paths: MeshPaths
+    ) {
+        let isShown: Bool = isatty(STDOUT_FILENO) == 1
+        let names = Set(specs.filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
+        guard !names.isEmpty, let summary = try? ForecastReport(paths).summary(of: names) else { return }
+        if isShown {
+            answer.text += Table.visible(summary.text) + "\n"
+        } else if !summary.isWell {
+            answer.warning += Table.visible("note: \(summary.text)") + "\n"
+        }
+    }
+
+    /// Takes all decisions without writing anything, so that a refusal leaves no secret, directory or key behind.
+    private func rehearse(_ files: AppliedFiles) throws {
+        var applied: AppliedFiles = files
+        let directories: MeshDirectories = options.directories.value
+        try applied.assignRoles(directories.paths)
+        _ = try AppliedNeeds(applied.workloads, in: directories.paths)
+        _ = try Deployment(
+            AppliedSites.complete(AppliedPlacement.complete(applied.workloads, on: host), directories),
+            directories,
+            mounts: applied.mounts, departed: [], trustDomain: domain.trustDomain, isDryRun: true,
+            hasPendingInvites: false)
     }
 
     private static func invite(_ guests: Int, _ options: ReportOptions) throws -> CommandOutput {

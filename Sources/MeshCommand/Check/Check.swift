@@ -1,5 +1,7 @@
+import AgentLogic
 import ArgumentParser
 import Deployments
+import Glibc
 import HostClient
 import HostSupport
 import Sites
@@ -9,12 +11,14 @@ struct Check: Command {
     static let configuration = CommandConfiguration(
         commandName: "check",
         abstract:
-            "Test this host and its running workloads, and print a fix for each problem.",
+            "Test this host and its domain, tell what each host's loss would cost, and print a fix for each problem.",
         discussion: """
-            A line begins with ok, note (a limitation) or bad.
+            A line begins with ok, note (a limitation) or bad. A terminal shows the problems first, and only counts the lines \
+            that are ok, except those about data.
             Exit codes: 0 nothing is bad; 1 something is.
             """)
 
+    @Flag(help: "Show every line at a terminal, too.") var all = false
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
@@ -36,12 +40,28 @@ struct Check: Command {
         findings += SiteReport.findings(paths)
         findings += PolicyChecks.findings(paths)
         findings += StoredAlerts.findings(paths)
+        findings += DomainChecks.findings(paths)
+        var forecast: [ForecastReport.Row] = []
+        do { forecast = try ForecastReport(paths).rows } catch {
+            findings.append(.bad("forecast", CommandError(error).what, fix: CommandError(error).fix))
+        }
+        findings += forecast.map(\.finding)
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {
-            let list = JSON.list(findings.map(\.json))
-            return CommandOutput(text: "\(JSON.object(["findings": list]))\n", exitCode: exitCode)
+            let facts = JSON.object([
+                "findings": .list(findings.map(\.json)), "forecast": .list(forecast.map(\.json)),
+            ])
+            return CommandOutput(text: "\(facts)\n", exitCode: exitCode)
         }
-        return CommandOutput(text: Check.text(findings), exitCode: exitCode)
+        guard !all, isatty(STDOUT_FILENO) == 1 else {
+            return CommandOutput(text: Check.text(findings), exitCode: exitCode)
+        }
+        // A service that merely starts elsewhere needs no line.
+        let costs: [Finding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
+        let shown: [Finding] =
+            findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs
+        let rest = Finding.ok("the rest", "\(findings.count - shown.count) further lines: mesh check --all")
+        return CommandOutput(text: Check.text(shown + [rest]), exitCode: exitCode)
     }
 
     private static func text(_ findings: [Finding]) -> String {

@@ -121,6 +121,15 @@ struct DataHosts {
         return try #require(hosts.first { $0.name == holder })
     }
 
+    /// The lines of `mesh check` about a host's loss, by workload.
+    func forecast(losing lost: Host, on host: Host) async throws -> [String: JSON] {
+        let lines = try JSON(parsing: try await outcome(host, ["check", "--json"]).output)["forecast"].list
+        return Dictionary(
+            uniqueKeysWithValues: lines.filter { $0["lost"].text == lost.name }.map {
+                ($0["workload"].text ?? "", $0)
+            })
+    }
+
     /// The screen of `mesh ps`, once it has this text.
     func screen(_ host: Host, with text: String) async throws -> String {
         try await awaited("\(host.name) to show \"\(text)\"", within: Self.slow) {

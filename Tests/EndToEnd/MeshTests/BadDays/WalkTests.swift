@@ -229,14 +229,17 @@ private struct Walk {
         let file = try #require(
             shape.services.first { $0.name == services[0] }.map(files)?.first { $0.contains("/rows.") } ?? "")
         if !file.isEmpty { try await site.inside(services[0], "echo \(mark) >'\(file).late'", from: home) }
+        let forecast = try await site.forecast(losing: home, on: other)
         if step == .cut { try await home.cutOff() } else { await home.stopHard() }
         let screen = try await site.screen(other, with: "p/\(services[0]) waits")
         if step == .lose || step == .cut {
             try await site.follow("mesh hosts drain \(home.name) --off", on: screen, at: other)
+            try await compare(forecast, of: services, on: other)
             if step == .cut { try await home.reconnect() } else { try await home.boot() }
             try await site.type(other, "hosts", "uncordon", home.name)
         } else {
             try await site.follow("mesh hosts remove \(home.name)", on: screen, at: other)
+            try await compare(forecast, of: services, on: other)
             try await rejoin(home, isReplaced: step == .replaceHost, by: other)
             guard step == .removeHost else { return }
         }
@@ -246,6 +249,19 @@ private struct Walk {
             return names.isEmpty
         }
         if !file.isEmpty { try await site.shell(home, "grep -rqs \(mark) . /srv \(home.mesh.state)/volumes") }
+    }
+
+    /// The rows are checked after the step: the forecast's copy has them all.
+    private mutating func compare(_ forecast: [String: JSON], of services: [String], on host: Host)
+        async throws
+    {
+        for service in services {
+            let (line, home) = (forecast["p/\(service)"], try await site.home(of: service, host))
+            try #require(
+                line?["outcome"].text == "waits" && line?["host"].text == home.name,
+                "\(service) is on \(home.name), after the forecast \(String(describing: line))")
+        }
+        story.append("as forecast")
     }
 
     /// A removed host comes back as it was, or a new machine with a checkout takes its name.

@@ -1,0 +1,71 @@
+// The findings of `mesh check` about the domain as it is now: silent hosts, waiting services, failing updates, and mesh's own parts.
+
+import AgentLogic
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+package enum DomainChecks {
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        do {
+            guard let runner = try RunnerClient(paths) else {
+                guard !StoredOrders.specs(in: paths).isEmpty, HostMembership.dismissal(paths) == nil else {
+                    return []
+                }
+                return [
+                    .bad(
+                        "runner", "mesh-runner doesn't run, so nothing is restarted here",
+                        fix: "mesh ps starts it")
+                ]
+            }
+            var found: [Finding] = try updates(DomainHosts(own: runner)) + ownParts(paths)
+            guard let domain = try DomainHosts(runner) else { return found }
+            let hosts: [ViewedHost] = try domain.all()
+            guard !hosts.isEmpty else {
+                return found + [
+                    .note(
+                        "domain", "this host hasn't heard its domain yet, and can't judge it",
+                        fix: "see mesh hosts")
+                ]
+            }
+            found += hosts.filter { !$0.isAlive }.map(silence)
+            // `VolumeChecks` has those that wait for a decision about their data.
+            found += try PendingWorkload.all(domain).filter { !$0.isHeld }.map { work in
+                .bad(
+                    "services", "\(work.workload) waits: \(work.reason)",
+                    fix: work.advice.isEmpty
+                        ? "see mesh why \(work.workload)" : work.advice.joined(separator: "; "))
+            }
+            return try found + updates(domain)
+        } catch {
+            let failure = CommandError(error)
+            return [.bad("domain", failure.what, fix: failure.fix)]
+        }
+    }
+
+    private static func silence(of host: ViewedHost) -> Finding {
+        let name: String = host.hostStatus.host
+        let fix = "switch it on, or give it up: mesh hosts remove \(name)"
+        return host.hostStatus.duty == .drained
+            ? .note("hosts", "\(name) is off, after a drain or a shutdown", fix: fix)
+            : .bad("hosts", "\(name) doesn't answer", fix: fix)
+    }
+
+    private static func updates(_ hosts: DomainHosts) throws -> [Finding] {
+        try hosts.all().filter(\.isAlive).map(\.hostStatus).flatMap { host in
+            host.setbacks.compactMap { setback in
+                guard case .notUpdated(let reason) = setback.cause else { return nil }
+                return .bad(
+                    "updates", "\(host.host) can't update \(setback.workload): \(reason)",
+                    fix: "try it there: mesh image update")
+            }
+        }
+    }
+
+    private static func ownParts(_ paths: MeshPaths) -> [Finding] {
+        ((try? StoredAlerts(paths))?.status.troubles ?? []).filter { trouble in
+            trouble.kind.isOfService && trouble.workload.map(IdentityPattern.meshOwn.matches) == true
+        }.map { .bad("mesh", $0.line, fix: "see mesh logs \($0.name) on \($0.host)") }
+    }
+}

@@ -1,0 +1,162 @@
+// The cost of each host's loss, in words: for `mesh check`, `mesh apply` and the page.
+
+import AgentLogic
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+package struct ForecastReport {
+    package struct Row {
+        package let lost: String
+        package let line: LossForecast.Line
+        package fileprivate(set) var state = Finding.State.ok
+        /// Stays the same in JSON, whatever the text is.
+        fileprivate var kind = ""
+        fileprivate var successor: String?
+        fileprivate var age: Int?
+        fileprivate var text = ""
+        fileprivate var fix = ""
+
+        package var finding: Finding {
+            Finding(subject: "if \(lost) is lost", state: state, text: "\(line.workload): \(text)", fix: fix)
+        }
+
+        package var json: JSON {
+            .object([
+                "lost": .text(lost), "workload": .text("\(line.workload)"), "state": .text(state.rawValue),
+                "outcome": .text(kind), "host": successor.map(JSON.text) ?? .null,
+                "age_seconds": age.map(JSON.number) ?? .null, "text": .text(text), "fix": .text(fix),
+            ])
+        }
+    }
+
+    package private(set) var rows: [Row] = []
+
+    /// - Parameter only: the one host whose loss is asked about.
+    package init(_ paths: MeshPaths, only: String? = nil) throws {
+        guard let runner = try RunnerClient(paths) else { return }
+        if let domain = DomainHosts.ofVolumes(paths) {
+            let view: VolumeView = try domain.volumeView()
+            let groups: [VolumeGroup] = try domain.groups { _ in true }
+            for host in view.hosts where host.isAlive && only ?? host.hostStatus.host == host.hostStatus.host
+            {
+                add(LossForecast(losing: host.hostStatus, groups, view), view)
+            }
+        }
+        let own = DomainHosts(own: runner)
+        let groups: [VolumeGroup] = try own.groups().filter { !$0.dataVolumes.isEmpty }
+        guard !groups.isEmpty else { return }
+        // The status for a host's own orders has no records.
+        let list: PlacedList = try own.placed()
+        var status = HostStatus(host: list.host, begun: 0)
+        status.details.volumeRecords = VolumeRecords(paths: paths).all
+        let view = VolumeView(
+            list, hosts: [ViewedHost(hostStatus: status, isAlive: true)], seen: [:], now: WallClock.now())
+        add(LossForecast(losing: status, groups, view), view)
+    }
+
+    private mutating func add(_ forecast: LossForecast, _ view: VolumeView) {
+        for line in forecast.lines {
+            var row = Row(lost: forecast.host, line: line)
+            row.describe(view)
+            rows.append(row)
+        }
+    }
+
+    /// The worst result for these workloads, in one line; nil where no loss touches them.
+    package func summary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
+        let own: [Row] = rows.filter { names.contains($0.line.workload) }
+        let ranked: [Row?] = [
+            own.first { $0.state == .bad }, own.first { $0.line.outcome == .losesData },
+            own.first { $0.state == .note }, own.first { $0.age != nil }, own.first,
+        ]
+        guard let worst = ranked.compactMap({ $0 }).first else { return nil }
+        let more: String = own.count > 1 ? " (mesh check has each host's loss)" : ""
+        let finding: Finding = worst.finding
+        return (
+            "\(finding.subject), \(finding.text)\(finding.fix.isEmpty ? "" : "; \(finding.fix)")\(more)",
+            worst.state == .ok
+        )
+    }
+}
+
+extension ForecastReport.Row {
+    fileprivate mutating func describe(_ view: VolumeView) {
+        let command = "mesh hosts drain \(lost) --off"
+        func missing(_ age: Int?) -> String {
+            age.map { "the last \(Amount.duration(seconds: $0)) of writes are missing" }
+                ?? "no data is missing"
+        }
+        state = .note
+        switch line.outcome {
+        case .restarts(let hosts):
+            (kind, state, successor) = ("restarts", .ok, hosts.first)
+            text = "starts on \(hosts.joined(separator: ", ")) within seconds"
+        case .lacksHost(let left, let obstacle):
+            kind = "no-host"
+            text =
+                (left == 0 ? "is down" : "goes on with \(left) \(left == 1 ? "instance" : "instances")")
+                + ", since no other host takes it" + (obstacle.map { ": \($0.host) \($0.wording)" } ?? "")
+            fix = "see mesh why \(line.workload)"
+        case .takesOver(let host, let seconds):
+            (kind, state, successor, age) = ("takes-over", .ok, host, seconds)
+            text = "\(host) takes over in about 10s, and \(missing(seconds))"
+        case .waitsForCommand(let host, let seconds):
+            (kind, state, successor, age) = ("waits", .ok, host, seconds)
+            text = "waits for \(command), then runs on \(host), and \(missing(seconds))"
+        case .waitsForConsent(let host, let seconds):
+            (kind, successor, age) = ("older-data", host, seconds)
+            text = "\(host) has only older data, from \(Amount.duration(seconds: seconds)) ago"
+            fix = "add copies: 2, or bring the silent hosts back"
+        case .blocked(let host, let reason):
+            (kind, successor) = ("blocked", host)
+            text = "\(host) would get it, and can't start it: \(reason ?? "it lacks the room or the labels")"
+            fix = "mend that there, or name the hosts that can in hosts:"
+        case .waitsForBackup(let seconds, let place):
+            (kind, age) = ("backup", seconds)
+            text =
+                "waits for mesh volume restore --backup, and \(missing(seconds))"
+                + (place.hasPrefix("/") ? ", if \(place) outlives \(lost)" : "")
+            fix = "add copies: 2 for a copy of the last minute"
+        case .waitsForHost(let mount):
+            kind = "stays"
+            text = "is down, and its data with it, since \(mount.wording) stays there"
+            fix =
+                mount.role == .pinned
+                ? "upgrade all hosts, and apply it again" : "mesh plan shows that mount's role"
+        case .losesData:
+            kind = "data-lost"
+            text = "its data is lost, since no other host has a copy or a backup"
+            fix = "add copies: 2, or backup:"
+        case .losesLease:
+            kind = "no-majority"
+            text = "is stopped, since its home then has too few voters"
+            fix = "bring the silent hosts back, or declare them off"
+        case .needs(let other):
+            kind = "needs"
+            text = "lacks \(other), which is down then"
+        }
+        if line.needsRegistry {
+            state = .note
+            text += ", if a registry has its image"
+            fix = "no other host has that: mesh image pull, or import, on one"
+        }
+        if line.unmet != nil { describeShortfall(view) }
+    }
+
+    private mutating func describeShortfall(_ view: VolumeView) {
+        state = .bad
+        switch line.outcome {
+        case .waitsForCommand:
+            text = "no host takes over; it " + text
+            fix = "the line about its takeover has the reason"
+        case .losesData, .waitsForBackup:
+            fix =
+                view.hosts.count(where: \.isAlive) < 2 || line.group?.home.isEmpty == true
+                ? "its copies need another host: mesh invite"
+                : "its copy isn't there yet: see mesh volume list"
+        default: break
+        }
+    }
+}
