@@ -86,15 +86,15 @@ package struct ImageSource {
     }
 
     /// The image's configuration before skopeo converts it to OCI, which has no health check; null if there is none.
-    func originalConfiguration() -> JSON {
+    func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let words =
             ["skopeo"] + policy + ["--command-timeout", "\(timeout)s", "inspect", "--config", "--raw"]
         let isHidden = ImageSource.hideLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
-        guard let run = try? ToolRun.run(words + inspection + [reference]), run.hasSucceeded else {
-            return .null
-        }
+        let run: ToolRun = try ToolRun.run(words + inspection + [reference])
+        // A registry that refuses this request would otherwise leave the image without its check.
+        guard run.hasSucceeded || registry == nil else { throw ImageToolErrors.failure(run.errorOutput, self) }
         return JSON(parsing: run.output) ?? .null
     }
 

@@ -98,13 +98,14 @@ package struct ImageStore {
                     + ImageProcessor.own,
                 fix: "choose an image for \(ImageProcessor.own), or install qemu-user-static")
         }
-        var stored = document.stored(as: name, original: source.originalConfiguration())
+        var stored = document.stored(as: name, original: try source.originalConfiguration())
         stored.arrived = UInt64(WallClock.now()) * 1_000
         stored.hasOneOwner = try identities() == 1
         try unpack(layout, document, stored, by: tree)
         try keep(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
         if takesName {
             try give(name, to: stored)
+            try noteArrival(of: name, isChosen: source.domain == nil)
             if source.registry != nil { noteFetched(stored, as: name) }
         } else {
             try write(stored, to: paths.imageFile(name, pinned: stored.digest))
@@ -228,6 +229,7 @@ package struct ImageStore {
             throw WriteFailure.unwritable(image.name)
         }
         unlink(originLink(name))
+        unlink(replacedFile(name))
     }
 
     package func isRunning(_ image: StoredImage) -> Bool {

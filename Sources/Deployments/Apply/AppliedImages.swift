@@ -27,13 +27,16 @@ package enum AppliedImages {
                 if let updated, let digest = updated.images[name] {
                     digests[name] = digest
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
+                } else if !pulls, let digest = store.standingDigest(of: name, in: configuration.workload) {
+                    digests[name] = digest
+                    health = store.healthCheck(ofImage: digest, named: name)
                 } else {
                     let image =
                         if let known = store.image(name) { known } else if pulls {
                             try store.bringFromAnywhere(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
                     digests[name] = image?.digest
-                    health = image?.healthCheck
+                    health = image.flatMap { $0.healthCheck ?? store.healthCheck(ofImage: $0.digest, named: name) }
                 }
                 let first = workloads[index].compose?.members.first?.configuration ?? configuration
                 if settings.name == first.image.name, workloads[index].spec.health == nil,
@@ -79,9 +82,4 @@ extension AppliedWorkload {
             if let checks = ProgramChecks(program) { spec.checks.append(checks) }
         }
     }
-}
-
-extension WorkloadSpec {
-    /// The health check, if it comes from the image and not from the file.
-    package var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
 }

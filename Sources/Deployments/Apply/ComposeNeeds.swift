@@ -34,6 +34,7 @@ package struct ComposeNeeds {
     package func bringImages(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil)
         throws(CommandError)
     {
+        if !isFresh { followDomain(workloads) }
         // With --pull, a workload's own image is fetched below.
         let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).follow(followed.flatMap { $0.compose?.followedImages ?? [] })
@@ -70,6 +71,25 @@ package struct ComposeNeeds {
     }
 
     // MARK: Images
+
+    /// An unchanged file changes nothing, whichever images this manager happens to have.
+    private func followDomain(_ workloads: [AppliedWorkload]) {
+        let store = ImageStore(paths: paths)
+        var seen: Set<ImageName> = []
+        for workload in workloads where !workload.configuration.placement.update.isSet {
+            for case let name? in workload.configuration.images.map({ try? ImageName(parsing: $0.name) })
+            where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
+                && seen.insert(name).inserted
+            {
+                guard let digest = store.standingDigest(of: name, in: workload.spec.workload) else { continue }
+                do throws(CommandError) { try store.follow(digest, as: name) } catch {
+                    Notices.send(
+                        "mesh: the image by which the domain runs \(name.familiar) can't be had, and another may take its place: \(error.what)\n"
+                    )
+                }
+            }
+        }
+    }
 
     /// Handles pull policies that ask for more than the image's presence.
     private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.Pulling) throws(CommandError) {

@@ -72,4 +72,34 @@ struct HostImagesTests {
             #expect(!stolen.isSuccess && stolen.output.isEmpty, "\(stolen)")
         }
     }
+
+    @Test("an unchanged file keeps the domain's image and its health check on a manager with an older image, or none")
+    func standing() async throws {
+        try Skip.unlessInstalled("buildah")
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let site = try await DataHosts(hosts)
+            let file =
+                "services:\n  web: {build: ., command: [busybox, sleep, infinity], stop_signal: SIGKILL, x-mesh: {hosts: [a]}}"
+            func describe(_ version: Int, on host: Host) throws {
+                try host.mesh.write("\(version)\n", to: "version")
+                try host.mesh.write(
+                    "FROM box\nCOPY version /\nHEALTHCHECK --interval=1s CMD busybox true\n", to: "Dockerfile")
+            }
+            for host in hosts { try describe(1, on: host) }
+            try await site.apply(file, on: b)
+            try describe(2, on: a)
+            try a.mesh.write("name: p\n\(file)\n", to: "compose.yaml")
+            try await site.type(a, "apply", "--build")
+            for host in [b, c] {
+                let applied = try await site.apply(file, on: host)
+                #expect(applied.contains("nothing changed"), "\(host.name): \(applied)")
+            }
+            #expect(try await site.inside("web", "busybox cat /version", from: c) == "2")
+            _ = try await site.screen(c, with: "(healthy)")
+
+            try await site.type(b, "apply", "--build")
+            #expect(try await site.inside("web", "busybox cat /version", from: c) == "1")
+        }
+    }
 }

@@ -1,0 +1,59 @@
+// A name's image belongs to the domain: the digest of its orders holds on every manager, unless a person has brought another image
+// here while that digest stood.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+extension ImageStore {
+    /// The digests that the name's image is meant to replace, one in each line.
+    func replacedFile(_ name: ImageName) -> String { paths.imageFile(name) + ".replaces" }
+
+    /// - Parameter isChosen: whether the image was pulled, imported or built, and didn't come for an order.
+    func noteArrival(of name: ImageName, isChosen: Bool) throws(CommandError) {
+        let digests: [String] = isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
+        try KeyFiles.replace(replacedFile(name), Array(Set(digests).sorted().joined(separator: "\n").utf8))
+    }
+
+    /// The digest by which the domain runs a workload, where this host has none or another one that isn't meant to replace it.
+    package func standingDigest(of name: ImageName, in workload: WorkloadName) -> String? {
+        guard let order = StoredOrders.order(PlacementOrder.key(of: workload), .domain, in: paths),
+            let digest = order.spec?.images[name]
+        else { return nil }
+        guard let own = image(name) else { return digest }
+        guard own.digest != digest else { return nil }
+        // Earlier releases have left no such file.
+        let isMeant: Bool =
+            FileBytes.text(replacedFile(name))?.split(separator: "\n").contains(digest[...])
+            ?? (Int64(clamping: own.arrived) > order.issuedAt.milliseconds)
+        return isMeant ? nil : digest
+    }
+
+    /// Gives the name to that image, which comes from another host if need be.
+    package func follow(_ digest: String, as name: ImageName) throws(CommandError) {
+        if let pinned = image(name, digest: digest) {
+            try give(name, to: pinned)
+            return try noteArrival(of: name, isChosen: false)
+        }
+        var source = ImageSource(of: name)
+        source.domain = DomainImages(digest, paths)
+        guard source.domain != nil else { throw CommandError("no other host answers", fix: "see mesh hosts") }
+        _ = try bring(source, as: name)
+    }
+
+    /// Only the first host learns an image's health check from its source. The others find it in the orders.
+    package func healthCheck(ofImage digest: String, named name: ImageName) -> HealthCheck? {
+        image(name, digest: digest)?.healthCheck
+            ?? StoredOrders.versions(in: paths).lazy.filter { $0.imageNames.first == name && $0.images[name] == digest }
+            .compactMap(\.healthOfImage).first
+    }
+}
+
+extension WorkloadSpec {
+    /// The health check, if it comes from the image and not from the file.
+    package var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
+}
