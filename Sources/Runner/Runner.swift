@@ -52,6 +52,7 @@ final class Runner {
     private let epoll = mesh_epoll_create()
     var supervisor = InstanceSupervisor()
     var timetable = Timetable()
+    private var clock = ClockWatch()
     var scaling = Scaling()
     var gateway = GatewayWatch()
     var history: HistoryState
@@ -137,6 +138,7 @@ final class Runner {
         var tokens = [UInt64](repeating: 0, count: 64)
         while true {
             if !isClosing {
+                clock.look(at: Now.current(), for: &supervisor)
                 startScheduled()
                 scale(at: MonotonicTime.current())
             }
@@ -182,7 +184,7 @@ final class Runner {
             supervisor.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next,
             idleUntil,
             nextHistory(at: now), leanAt, hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
-            admissions.values.compactMap(\.retryAt).min(),
+            admissions.values.compactMap(\.retryAt).min(), clock.next(for: supervisor, at: now),
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now

@@ -1,0 +1,27 @@
+import Identity
+import Primitives
+import Testing
+import Workloads
+
+@testable import Runner
+
+@Suite("Launches after a step of the clock") struct ClockWatchTests {
+    @Test("one that couldn't start its program tries again at once, and a program that has failed doesn't", arguments: [Int32(125), 1])
+    func step(_ code: Int32) throws {
+        var spec = WorkloadSpec(
+            workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "", directory: "/")
+        spec.restart = .never
+        let (slot, start) = (Slot(spec.workload), MonotonicTime(nanoseconds: 0))
+        var (supervisor, watch) = (InstanceSupervisor(), ClockWatch())
+        _ = supervisor.keep(spec, by: .init(.host, epoch: 1, version: 1), at: start)
+        supervisor.started(slot, process: 7, at: start)
+        _ = supervisor.ended(slot, .exited(code: code, said: ""), at: start)
+        func orders(after seconds: UInt64, wall: Int64) -> [InstanceSupervisor.Order] {
+            watch.look(at: Now(monotonic: start + .seconds(seconds), wall: WallTime(seconds: wall)), for: &supervisor)
+            return supervisor.orders(at: start + .seconds(seconds))
+        }
+        #expect(orders(after: 0, wall: 1_000) == [] && orders(after: 60, wall: 1_060) == [])
+        #expect((watch.next(for: supervisor, at: start) != nil) == (code == 125))
+        #expect(orders(after: 62, wall: 9_000) == (code == 125 ? [.start(slot)] : []))
+    }
+}
