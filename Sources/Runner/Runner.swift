@@ -53,6 +53,7 @@ final class Runner {
     var supervisor = InstanceSupervisor()
     var timetable = Timetable()
     private var clock = ClockWatch()
+    var storeClock: StoreClock
     var scaling = Scaling()
     var gateway = GatewayWatch()
     var history: HistoryState
@@ -111,6 +112,7 @@ final class Runner {
         instances = InstanceSearch(paths: files.paths)
         volumeUses = VolumeUses(paths: files.paths)
         dismissal = DismissalWatch(files.paths)
+        storeClock = StoreClock(files.paths)
         history = HistoryState(files.paths)
         alerting = Alerting(files.paths)
         troubles = HostTroubles(
@@ -313,6 +315,7 @@ final class Runner {
                 let own = try RunnerProgram.ownPath()
                 spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
+            if name.workload == WorkloadName.domainStore { try prepareStoreStart() }
             if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
             spec.environment += try beginLease(of: name) + [spec.mounts.variable].compactMap { $0 }
             if spec.placement.count == .eachHost, entry.placement.scope == .domain, !spec.imageNames.isEmpty,

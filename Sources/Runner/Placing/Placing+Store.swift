@@ -17,7 +17,7 @@ import Workloads
 
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
-    fileprivate static let beatKey = "beat"
+    static let beatKey = "beat"
 
     /// When the whole store was read, and replicas have had a moment to meet; nil before.
     fileprivate(set) var heardAt: MonotonicTime?
@@ -29,6 +29,7 @@ struct SharedStore {
     fileprivate var beat: UInt64
     /// Whether another host's heartbeat woke the runner.
     fileprivate var hasHeardBeat = false
+    fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?
     fileprivate var volumesStamp: [Int] = []
     /// Keys of this host's orders that the first reading hasn't come to.
@@ -136,6 +137,7 @@ extension Placing {
         }
         reports.hear(fields[3], of: host)
         store?.hasHeardBeat = true
+        if host != self.host { store?.otherHostHeardAt = now }
     }
 
     /// Sends this host's heartbeat, if it is due.

@@ -30,6 +30,7 @@ extension Runner {
                 hasActed = place(placing, at: now) || hasActed
                 own.meetNeeds(by: placing)
                 tellStore(placing, at: now)
+                restartStoreIfAhead(placing, at: now)
             }
             let moment = MonotonicTime.current()
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
@@ -81,6 +82,7 @@ extension Runner {
         guard let relay, case .client(let client)? = sources[relay] else { return }
         if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
         for (key, value) in placing.takeUpdates() {
+            if key != SharedStore.beatKey { storeClock.noteWrite(at: WallTime.current()) }
             // A relay that doesn't listen ends, and the next one hears all again.
             if !client.send(.tell(key: key, value: value)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
         }

@@ -6,10 +6,13 @@ import Workloads
 @testable import Runner
 
 @Suite("Launches after a step of the clock") struct ClockWatchTests {
-    @Test("one that couldn't start its program tries again at once, and a program that has failed doesn't", arguments: [Int32(125), 1])
+    @Test(
+        "one that couldn't start its program tries again at once, and a program that has failed doesn't",
+        arguments: [Int32(125), 1])
     func step(_ code: Int32) throws {
         var spec = WorkloadSpec(
-            workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "", directory: "/")
+            workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "",
+            directory: "/")
         spec.restart = .never
         let (slot, start) = (Slot(spec.workload), MonotonicTime(nanoseconds: 0))
         var (supervisor, watch) = (InstanceSupervisor(), ClockWatch())
@@ -17,7 +20,9 @@ import Workloads
         supervisor.started(slot, process: 7, at: start)
         _ = supervisor.ended(slot, .exited(code: code, said: ""), at: start)
         func orders(after seconds: UInt64, wall: Int64) -> [InstanceSupervisor.Order] {
-            watch.look(at: Now(monotonic: start + .seconds(seconds), wall: WallTime(seconds: wall)), for: &supervisor)
+            watch.look(
+                at: Now(monotonic: start + .seconds(seconds), wall: WallTime(seconds: wall)), for: &supervisor
+            )
             return supervisor.orders(at: start + .seconds(seconds))
         }
         #expect(orders(after: 0, wall: 1_000) == [] && orders(after: 60, wall: 1_060) == [])
