@@ -77,12 +77,27 @@ package struct VolumeCopies {
         }
         let held = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
             hostStatus.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
-                Copy(
-                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: $0.epoch,
+                // `mesh volume accept` gives the data a later epoch than its order has.
+                let epoch: UInt64 = max($0.epoch, $0.lineages.values.map(\.point.epoch).max() ?? 0)
+                return Copy(
+                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: epoch,
                     held: $0)
             }
         }
-        let highest = (live + held).compactMap(\.epoch).max() ?? 0
+        // A service that was applied anew while its last home was silent goes on in an earlier epoch than that host's volumes have.
+        let fromHome: Copy? = held.filter { $0.held?.source == home }.max { $0.usedAt ?? 0 < $1.usedAt ?? 0 }
+        func epoch(of copy: Copy) -> UInt64? {
+            guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
+                let fromHome, used < fromHome.usedAt ?? 0
+            else { return copy.epoch }
+            return min(epoch, fromHome.epoch ?? epoch)
+        }
+        let highest = (live + held).compactMap(epoch).max() ?? 0
+        // A home whose disk was set back may have sent later copies of older data, before it met the host that has its lost writes.
+        let records: [String: LineageRecord] =
+            hostStatuses.first { $0.0.host == home }?.0.details.lineages ?? [:]
+        let ahead: [String] = volumes.compactMap { records[$0]?.hold }.filter { $0.reason == .behind }.map(
+            \.host)
         func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
             // The time of an adoption says nothing about the data, which is no newer than the volumes that it came from.
             if copy.isAdopted,
@@ -96,7 +111,11 @@ package struct VolumeCopies {
             }
             let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
             let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
-            return (copy.epoch ?? highest, time, copy.held?.time ?? .max, copy.host == home ? 1 : 0)
+            let isAhead: Bool = copy.held != nil && ahead.contains(copy.host)
+            return (
+                epoch(of: copy) ?? highest, isAhead ? .max : time, copy.held?.time ?? .max,
+                copy.host == home ? 1 : 0
+            )
         }
         all = (live + held).sorted { rank($0) != rank($1) ? rank($0) > rank($1) : $0.host < $1.host }
         self.now = now

@@ -94,7 +94,9 @@ package struct ImageSource {
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         let run: ToolRun = try ToolRun.run(words + inspection + [reference])
         // A registry that refuses this request would otherwise leave the image without its check.
-        guard run.hasSucceeded || registry == nil else { throw ImageToolErrors.failure(run.errorOutput, self) }
+        guard run.hasSucceeded || registry == nil else {
+            throw ImageToolErrors.failure(run.errorOutput, self)
+        }
         return JSON(parsing: run.output) ?? .null
     }
 

@@ -15,7 +15,8 @@ extension ImageStore {
 
     /// - Parameter isChosen: whether the image was pulled, imported or built, and didn't come for an order.
     func noteArrival(of name: ImageName, isChosen: Bool) throws(CommandError) {
-        let digests: [String] = isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
+        let digests: [String] =
+            isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
         try KeyFiles.replace(replacedFile(name), Array(Set(digests).sorted().joined(separator: "\n").utf8))
     }
 
@@ -48,7 +49,9 @@ extension ImageStore {
     /// Only the first host learns an image's health check from its source. The others find it in the orders.
     package func healthCheck(ofImage digest: String, named name: ImageName) -> HealthCheck? {
         image(name, digest: digest)?.healthCheck
-            ?? StoredOrders.versions(in: paths).lazy.filter { $0.imageNames.first == name && $0.images[name] == digest }
+            ?? StoredOrders.versions(in: paths).lazy.filter {
+                $0.imageNames.first == name && $0.images[name] == digest
+            }
             .compactMap(\.healthOfImage).first
     }
 }

@@ -36,7 +36,9 @@ package enum AppliedImages {
                             try store.bringFromAnywhere(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
                     digests[name] = image?.digest
-                    health = image.flatMap { $0.healthCheck ?? store.healthCheck(ofImage: $0.digest, named: name) }
+                    health = image.flatMap {
+                        $0.healthCheck ?? store.healthCheck(ofImage: $0.digest, named: name)
+                    }
                 }
                 let first = workloads[index].compose?.members.first?.configuration ?? configuration
                 if settings.name == first.image.name, workloads[index].spec.health == nil,

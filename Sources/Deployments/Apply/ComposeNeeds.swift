@@ -81,7 +81,9 @@ package struct ComposeNeeds {
             where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
                 && seen.insert(name).inserted
             {
-                guard let digest = store.standingDigest(of: name, in: workload.spec.workload) else { continue }
+                guard let digest = store.standingDigest(of: name, in: workload.spec.workload) else {
+                    continue
+                }
                 do throws(CommandError) { try store.follow(digest, as: name) } catch {
                     Notices.send(
                         "mesh: the image by which the domain runs \(name.familiar) can't be had, and another may take its place: \(error.what)\n"

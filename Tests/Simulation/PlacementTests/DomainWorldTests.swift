@@ -41,7 +41,9 @@ struct DomainWorldTests {
         for event in rare where seeds.count >= 10_000 { #expect(counts[event, default: 0] > 0, "\(event)") }
     }
 
-    @Test("seeds that have shown faults pass", arguments: [1_791, 9_158] as [UInt64])
+    @Test(
+        "seeds that have shown faults pass",
+        arguments: [1_791, 4_990, 7_849, 9_158, 10_384, 10_912] as [UInt64])
     func mended(seed: UInt64) { #expect(DomainScenario(seed: seed).run().violation == nil) }
 
     @Test("the same seed goes the same way, and another one another")

@@ -73,7 +73,9 @@ struct HostImagesTests {
         }
     }
 
-    @Test("an unchanged file keeps the domain's image and its health check on a manager with an older image, or none")
+    @Test(
+        "an unchanged file keeps the domain's image and its health check on a manager with an older image, or none"
+    )
     func standing() async throws {
         try Skip.unlessInstalled("buildah")
         try await LocalNetwork.with("a", "b", "c") { hosts in
@@ -84,7 +86,8 @@ struct HostImagesTests {
             func describe(_ version: Int, on host: Host) throws {
                 try host.mesh.write("\(version)\n", to: "version")
                 try host.mesh.write(
-                    "FROM box\nCOPY version /\nHEALTHCHECK --interval=1s CMD busybox true\n", to: "Dockerfile")
+                    "FROM box\nCOPY version /\nHEALTHCHECK --interval=1s CMD busybox true\n", to: "Dockerfile"
+                )
             }
             for host in hosts { try describe(1, on: host) }
             try await site.apply(file, on: b)

@@ -17,6 +17,8 @@ extension DomainWorld {
         default: break
         }
         run(seconds: 12)
+        // A drain's move may still be under way, and a forecast holds for a domain at rest.
+        for _ in 0..<90 where hasProcedures { run(seconds: 1) }
         let living: [DomainMachine] = hosts.filter(\.isUp)
         guard outcome.violation == nil, let group = living[0].memory.groups.first,
             let home = host(group.home),

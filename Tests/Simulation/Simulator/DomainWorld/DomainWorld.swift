@@ -146,6 +146,8 @@ final class DomainWorld {
         continuations.append(Continuation(due: time + seconds, host: host, run: host.memory.run, body: body))
     }
 
+    var hasProcedures: Bool { !continuations.isEmpty }
+
     /// Drops the procedures that are under way, which refer to this world.
     func end() { continuations = [] }
 
