@@ -93,11 +93,6 @@ package struct VolumeCopies {
             return min(epoch, fromHome.epoch ?? epoch)
         }
         let highest = (live + held).compactMap(epoch).max() ?? 0
-        // A home whose disk was set back may have sent later copies of older data, before it met the host that has its lost writes.
-        let records: [String: LineageRecord] =
-            hostStatuses.first { $0.0.host == home }?.0.details.lineages ?? [:]
-        let ahead: [String] = volumes.compactMap { records[$0]?.hold }.filter { $0.reason == .behind }.map(
-            \.host)
         func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
             // The time of an adoption says nothing about the data, which is no newer than the volumes that it came from.
             if copy.isAdopted,
@@ -111,9 +106,8 @@ package struct VolumeCopies {
             }
             let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
             let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
-            let isAhead: Bool = copy.held != nil && ahead.contains(copy.host)
             return (
-                epoch(of: copy) ?? highest, isAhead ? .max : time, copy.held?.time ?? .max,
+                epoch(of: copy) ?? highest, time, copy.held?.time ?? .max,
                 copy.host == home ? 1 : 0
             )
         }

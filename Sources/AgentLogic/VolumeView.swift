@@ -86,9 +86,21 @@ package struct VolumeView {
         guard group.fixedMount == nil,
             let copy = copies(of: group.volumes, home: group.home).successor(of: group.home, isCopied: true),
             let status = status(of: copy.host), status.duty == .open, group.fits(status),
-            group.obstacle(on: status) == nil
+            group.obstacle(on: status) == nil, !isOnOtherBranch(copy, of: group)
         else { return nil }
         return copy
+    }
+
+    /// Whether the copy lacks writes for which the home waits. A home whose disk was set back may have sent it, before it met the
+    /// host that has those writes.
+    private func isOnOtherBranch(_ copy: VolumeCopies.Copy, of group: VolumeGroup) -> Bool {
+        group.volumes.contains { volume in
+            guard let hold = status(of: group.home)?.details.lineages?[volume]?.hold, hold.reason == .behind,
+                let ahead = status(of: hold.host)?.details.copies(of: [volume]).first?.lineages[volume],
+                let own = copy.held?.lineages[volume]
+            else { return false }
+            return !own.descends(from: ahead)
+        }
     }
 
     /// The highest epoch of the group's orders, of its leases, and of its volumes and copies on any host.

@@ -43,7 +43,7 @@ struct DomainWorldTests {
 
     @Test(
         "seeds that have shown faults pass",
-        arguments: [1_791, 4_990, 7_849, 9_158, 10_384, 10_912] as [UInt64])
+        arguments: [926, 1_791, 4_990, 7_849, 9_158, 10_384, 10_912] as [UInt64])
     func mended(seed: UInt64) { #expect(DomainScenario(seed: seed).run().violation == nil) }
 
     @Test("the same seed goes the same way, and another one another")
