@@ -43,7 +43,7 @@ package struct DebianPackage: Equatable {
     // MARK: Dependencies
 
     /// The packages that apt would add or upgrade for this one. Throws where this host can't have it.
-    func missingDependencies() throws(CommandError) -> [(name: String, isNew: Bool)] {
+    func missingDependencies() throws(CommandError) -> [String] {
         let own: String = try Self.run(["dpkg", "--print-architecture"]).outputLines[0]
         guard [own, "all"].contains(architecture) else {
             throw CommandError(
@@ -54,17 +54,20 @@ package struct DebianPackage: Equatable {
         guard let installed = Self.installed, installed.dependencies != dependencies else { return [] }
         // `Inst NAME [PRESENT VERSION] (NEXT VERSION …)`
         let lines: [[Substring]] = try satisfy(["--simulate"]).outputLines.map { $0.split(separator: " ") }
-        return lines.filter { $0.count > 2 && $0[0] == "Inst" }.map { (String($0[1]), !$0[2].hasPrefix("[")) }
+        return lines.filter { $0.count > 2 && $0[0] == "Inst" }.map { String($0[1]) }
     }
 
     /// New ones are marked as automatic, so `apt autoremove` takes them away again after an upgrade that has failed.
     func addDependencies(say: (String) -> Void) throws(CommandError) {
-        let missing: [(name: String, isNew: Bool)] = try missingDependencies()
+        let missing: [String] = try missingDependencies()
         guard !missing.isEmpty else { return }
         close(try Self.lock(say: say))
+        // apt marks all that it is asked to satisfy as chosen by hand, also what is installed already.
+        let chosen: [String] = try Self.run(["apt-mark", "showmanual"]).outputLines
         _ = try satisfy(["-o", "DPkg::Lock::Timeout=\(Self.lockSeconds)"])
-        _ = try Self.run(["apt-mark", "auto"] + missing.filter(\.isNew).map(\.name))
-        say("installed \(missing.map(\.name).joined(separator: ", ")), which the package needs")
+        let marked = Set(try Self.run(["apt-mark", "showmanual"]).outputLines).subtracting(chosen)
+        _ = try Self.run(["apt-mark", "auto"] + marked.sorted())
+        say("installed \(missing.joined(separator: ", ")), which the package needs")
     }
 
     private func satisfy(_ options: [String]) throws(CommandError) -> ToolRun {

@@ -172,7 +172,7 @@ struct Installation {
         let isCurrent = files.isEmpty && survey.isCurrent
         var lines: [String] = isCurrent ? ["nothing is to be replaced"] : []
         if files == [.package], let missing = try debianPackage?.missingDependencies(), !missing.isEmpty {
-            lines.append("installs \(missing.map(\.name).joined(separator: ", ")), which the package needs")
+            lines.append("installs \(missing.joined(separator: ", ")), which the package needs")
         }
         if !files.isEmpty {
             let names = files == [.package] ? "the package" : files.map(\.rawValue).joined(separator: ", ")
