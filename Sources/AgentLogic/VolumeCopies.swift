@@ -84,7 +84,12 @@ package struct VolumeCopies {
                     held: $0)
             }
         }
-        // A service that was applied anew while its last home was silent goes on in an earlier epoch than that host's volumes have.
+        all = VolumeCopies.ranked(live, held, home: home)
+        self.now = now
+    }
+
+    private static func ranked(_ live: [Copy], _ held: [Copy], home: String) -> [Copy] {
+        // A service that was applied again while its last home was silent goes on in an earlier epoch than that host's volumes have.
         let fromHome: Copy? = held.filter { $0.held?.source == home }.max { $0.usedAt ?? 0 < $1.usedAt ?? 0 }
         func epoch(of copy: Copy) -> UInt64? {
             guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
@@ -111,8 +116,7 @@ package struct VolumeCopies {
                 copy.host == home ? 1 : 0
             )
         }
-        all = (live + held).sorted { rank($0) != rank($1) ? rank($0) > rank($1) : $0.host < $1.host }
-        self.now = now
+        return (live + held).sorted { rank($0) != rank($1) ? rank($0) > rank($1) : $0.host < $1.host }
     }
 
     /// The newest copy on a host that may run the workload now, other than `host`.
