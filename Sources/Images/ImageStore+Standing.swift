@@ -17,7 +17,11 @@ extension ImageStore {
     func noteArrival(of name: ImageName, isChosen: Bool) throws(CommandError) {
         let digests: [String] =
             isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
-        try KeyFiles.replace(replacedFile(name), Array(Set(digests).sorted().joined(separator: "\n").utf8))
+        let (path, text): (String, String) = (
+            replacedFile(name), Set(digests).sorted().joined(separator: "\n")
+        )
+        // Several launches may pull the image at once.
+        try KeyFiles.replace(path, Array(text.utf8), draft: "\(path).\(getpid())")
     }
 
     /// The digest by which the domain runs a workload, where this host has none or another one that isn't meant to replace it.

@@ -34,8 +34,9 @@ struct Registry {
     }
 
     func push(_ layout: String, _ name: String, _ more: String...) async throws {
+        // Without a session skopeo looks for logins in /run/containers, which root's use of it may have closed to others.
         let pushed = try await mesh.start(
-            entry + ["skopeo", "copy", "--dest-tls-verify=false"] + more + [
+            entry + ["env", "XDG_RUNTIME_DIR=/", "skopeo", "copy", "--dest-tls-verify=false"] + more + [
                 "oci:\(layout):1", "docker://\(name)",
             ],
             as: "push"

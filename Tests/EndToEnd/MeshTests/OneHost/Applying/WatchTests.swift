@@ -105,11 +105,11 @@ struct WatchTests {
                 def follow(): send(peer, WATCH + receive(peer)[2:])
                 while select.select([peer], [], [], 4)[0]: follow()
                 print("quiet", flush=True)
-                # The list of hosts ends with whether b is alive.
+                # The list of hosts ends with whether b is alive, and for how many seconds a dead one has been silent.
                 while True:
                     follow()
                     send(asking := connect(), b"\x81\x09")
-                    if receive(asking).endswith(b"\xf4"): break
+                    if receive(asking)[-2] == 0xf4: break
                 """#
             let watcher = try hosts[0].start(["python3", "-c", WatchTests.client + script], as: "watcher")
             try await watcher.says("quiet")
