@@ -154,6 +154,9 @@ final class WorkloadSocket: @unchecked Sendable {
 
     /// Sends on a thread of its own; `wait` returns when all is sent or the time has passed.
     func sendInBackground(byteCount: Int) -> BackgroundSend {
+        // The sender has no time limit: the test's task, which makes room for it, may wait long for a thread.
+        var limit = timeval()
+        setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
         let send = BackgroundSend()
         let descriptor = descriptor
         try! startThread(named: "sender") {
