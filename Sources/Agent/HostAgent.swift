@@ -156,6 +156,12 @@ final class HostAgent {
             try FrozenOrders.setDirectoriesAside(paths)
         }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
+        // An order that this host couldn't read before changes its refusals.
+        hasher.combine(view?.status(of: own)?.refusals)
+        start("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+            ProjectStore(paths).sweep()
+            try ProjectTransfer(paths).fetchMissing()
+        }
         tidy(besides: known.filter { !$0.home.isEmpty })
         if let view { try troubles.note(known, view, domain) }
     }

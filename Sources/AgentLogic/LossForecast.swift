@@ -31,6 +31,8 @@ package struct LossForecast {
         /// The host is one of too few voters, and the home has to end the service.
         case losesLease
         case needs(WorkloadName)
+        /// A job runs there that is never begun twice.
+        case endsRun
 
         package var isDown: Bool {
             switch self {
@@ -77,6 +79,15 @@ package struct LossForecast {
                 line.unmet = LossForecast.shortfall(of: outcome, for: group)
                 return line
             }
+        }
+        for (slot, record) in lost.details.runs
+        where record.state == .begun && record.host == host && lost.assignments[slot] != nil {
+            // The loss of its data weighs more.
+            guard !lines.contains(where: { $0.workload == slot.workload && $0.outcome.isDown }) else {
+                continue
+            }
+            lines.removeAll { $0.workload == slot.workload }
+            lines.append(Line(workload: slot.workload, outcome: .endsRun))
         }
         for index in lines.indices { lines[index].needsRegistry = needsRegistry(lines[index], lost) }
         inheritFromNeeds()
@@ -179,14 +190,18 @@ package struct LossForecast {
     // MARK: Images and needs
 
     private func needsRegistry(_ line: Line, _ lost: HostStatus) -> Bool {
+        let next: [String]
         switch line.outcome {
-        case .restarts, .takesOver, .waitsForCommand, .waitsForConsent:
-            lost.details.imagesOf.contains(line.workload)
+        case .restarts(let hosts): next = hosts
+        case .takesOver(let host, _), .waitsForCommand(let host, _), .waitsForConsent(let host, _):
+            next = [host]
+        default: return false
+        }
+        return next.contains { after.status(of: $0)?.details.needsRegistry.contains(line.workload) == true }
+            || lost.details.imagesOf.contains(line.workload)
                 && !after.hosts.contains {
                     $0.isAlive && $0.hostStatus.details.imagesOf.contains(line.workload)
                 }
-        default: false
-        }
     }
 
     /// A service is of no use while one that it needs is down, however far away in the chain.

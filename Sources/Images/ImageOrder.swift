@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import SystemIO
 import Workloads
 
 extension ImageStore {
@@ -19,14 +20,10 @@ extension ImageStore {
         let told =
             ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
-            if let pinned = image(name, digest: ordered) { return pinned }
-            others.domain = DomainImages(ordered, paths)
-            if others.domain != nil {
-                do throws(CommandError) { return try bring(others, as: name) } catch {
-                    // Another image of that name is here, which will do.
-                    guard image(name) == nil else { throw error }
-                    why = "; \(error.what)"
-                }
+            do throws(CommandError) { return try bring(ordered: ordered, as: name) } catch {
+                // The tag may lead to another image by now, which only an order of an earlier release accepts.
+                guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
+                why = "; \(error.what)"
             }
         }
         do throws(CommandError) { return try bring(source, as: name, login: login) } catch {
@@ -36,6 +33,32 @@ extension ImageStore {
             }
             throw CommandError(error.what + why, fix: error.fix, exitCode: error.exitCode)
         }
+    }
+
+    /// Fetches this host's image for an order's digest: from another host, or by the version's digest from its registry.
+    func bring(ordered digest: String, as name: ImageName) throws(CommandError) -> StoredImage {
+        if let pinned = image(name, digest: digest) { return pinned }
+        let origin: ImageOrigin? = origin(of: digest, named: name)
+        var failure = CommandError("no other host answers", fix: "see mesh hosts")
+        if origin?.hasOtherImage(for: ImageProcessor.own) != true, let domain = DomainImages(digest, paths) {
+            var source = ImageSource(of: name)
+            source.domain = domain
+            do { return try bring(source, as: name) } catch { failure = error }
+        }
+        guard let index = origin?.index, !index.isEmpty else { throw failure }
+        var source = ImageSource(of: name, index: index)
+        source.isOrdered = true
+        let own: StoredImage =
+            if let known = image(name, index: index) { known } else { try bring(source, as: name) }
+        if own.digest != digest { try pin(own, as: name, for: digest) }
+        return own
+    }
+
+    /// The orders know it also on hosts that got the image from another one.
+    package func origin(of digest: String, named name: ImageName) -> ImageOrigin? {
+        StoredOrders.versions(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
+            $0.imageOrigins[name.full]
+        }.first
     }
 }
 

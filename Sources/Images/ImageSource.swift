@@ -2,12 +2,14 @@
 
 import Glibc
 import HostSupport
+import Identity
+import Primitives
 import SystemIO
 import Workloads
 
 package struct ImageSource {
     /// In skopeo's words: `docker://…`, `docker-archive:…`, `oci:…`.
-    let reference: String
+    private(set) var reference: String
     /// The name to display.
     let title: String
     /// The registry's name, if the source is a registry.
@@ -21,8 +23,13 @@ package struct ImageSource {
     /// Other hosts of the domain, in place of `reference`.
     package var domain: DomainImages?
 
-    package init(of name: ImageName) {
-        reference = "docker://" + name.reference
+    /// Whether an order asks for the image, and no person.
+    var isOrdered = false
+
+    /// - Parameter index: the version to fetch, whatever the tag leads to by now.
+    package init(of name: ImageName, index: String? = nil) {
+        reference =
+            "docker://" + (index.map { "\(name.registry)/\(name.repository)@\($0)" } ?? name.reference)
         title = name.familiar
         registry = name.registry
         isLocal = name.isLocal
@@ -35,6 +42,54 @@ package struct ImageSource {
 
     // MARK: Copying
 
+    /// Asks the registry for the tag's version. All further requests name it by its digest, since the tag may move meanwhile.
+    ///
+    /// - Returns: nil unless the source is a registry, and has the image in a format with stable digests.
+    mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
+        guard domain == nil, registry != nil else { return nil }
+        let deadline: Int = monotonicMilliseconds() + timeout * 1_000
+        let run: ToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2"] + inspection + [reference]) {
+            monotonicMilliseconds() > deadline
+        }
+        guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
+        guard let document = JSON(parsing: run.output), document["schemaVersion"].integer == 2 else {
+            return nil
+        }
+        let index: String = "sha256:" + SHA256.hash(run.output).hex
+        let images: [JSON] = document["manifests"].list.filter { $0["platform"]["os"].text == "linux" }
+        let own: [String] = images.filter { $0["platform"]["architecture"].text == ImageProcessor.own }
+            .compactMap { $0["digest"].text }
+        // skopeo chooses between the variants of one architecture.
+        reference =
+            ImageSource(of: name, index: own.count == 1 && ImageName.isDigest(own[0]) ? own[0] : index)
+            .reference
+        let platforms = Set(
+            images.compactMap { $0["platform"]["architecture"].text }.filter(WorkloadName.isLabel))
+        return (index, Array(platforms.sorted().prefix(32)))
+    }
+
+    /// - Parameter hasStalled: asked each second; true gives the registry up.
+    private func skopeo(_ words: [String], isShown: Bool = false, hasStalled: @escaping () -> Bool)
+        throws(CommandError) -> ToolRun
+    {
+        let isHidden = ImageSource.hideLogins()
+        defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
+        var isGivenUp: Bool = false
+        // skopeo goes by the processor that it was built for, and mesh by the kernel's answer.
+        let run = try ToolRun.run(
+            ["skopeo", "--override-arch", ImageProcessor.own] + policy + words, isShown: isShown
+        ) {
+            isGivenUp = registry != nil && hasStalled()
+            return isGivenUp
+        }
+        guard !isGivenUp else {
+            throw CommandError(
+                "\(registry ?? title) has sent nothing of \(title) for \(timeout) s",
+                fix: "try again: the download resumes; --patience SECONDS waits longer")
+        }
+        return run
+    }
+
     /// Copies the image into an OCI layout, under the tag `image`.
     package func copy(into layout: String, options: [String] = []) throws(CommandError) {
         if let domain { return try domain.copy(title, into: layout) }
@@ -42,27 +97,15 @@ package struct ImageSource {
         if isShown { Notices.send("\(title)\n") }
         var last = ""
         var since = monotonicMilliseconds()
-        var hasStalled = false
-        let isHidden = ImageSource.hideLogins()
-        defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
-        let run = try ToolRun.run(
-            ["skopeo"] + policy + ["copy", "--retry-times", "2"] + options + access + [
-                reference, "oci:\(layout):image",
-            ],
-            isShown: isShown
-        ) {
+        let words: [String] =
+            ["copy", "--retry-times", "2"] + options + access + [reference, "oci:\(layout):image"]
+        let run: ToolRun = try skopeo(words, isShown: isShown) {
             let now = ImageSource.progress(in: layout)
             if now != last {
                 last = now
                 since = monotonicMilliseconds()
             }
-            hasStalled = registry != nil && monotonicMilliseconds() - since > timeout * 1_000
-            return hasStalled
-        }
-        guard !hasStalled else {
-            throw CommandError(
-                "\(registry ?? title) has sent nothing of \(title) for \(timeout) s",
-                fix: "try again: the download resumes; --patience SECONDS waits longer")
+            return monotonicMilliseconds() - since > timeout * 1_000
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
     }
@@ -88,11 +131,10 @@ package struct ImageSource {
     /// The image's configuration before skopeo converts it to OCI, which has no health check; null if there is none.
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
-        let words =
-            ["skopeo"] + policy + ["--command-timeout", "\(timeout)s", "inspect", "--config", "--raw"]
-        let isHidden = ImageSource.hideLogins()
-        defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
-        let run: ToolRun = try ToolRun.run(words + inspection + [reference])
+        let deadline: Int = monotonicMilliseconds() + timeout * 1_000
+        let run: ToolRun = try skopeo(["inspect", "--config", "--raw"] + inspection + [reference]) {
+            monotonicMilliseconds() > deadline
+        }
         // A registry that refuses this request would otherwise leave the image without its check.
         guard run.hasSucceeded || registry == nil else {
             throw ImageToolErrors.failure(run.errorOutput, self)

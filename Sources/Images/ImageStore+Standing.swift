@@ -30,7 +30,7 @@ extension ImageStore {
             let digest = order.spec?.images[name]
         else { return nil }
         guard let own = image(name) else { return digest }
-        guard own.digest != digest else { return nil }
+        guard own.digest != digest, order.spec?.isSameVersion(own, as: name) != true else { return nil }
         // Earlier releases have left no such file.
         let isMeant: Bool =
             FileBytes.text(replacedFile(name))?.split(separator: "\n").contains(digest[...])
@@ -40,14 +40,36 @@ extension ImageStore {
 
     /// Gives the name to that image, which comes from another host if need be.
     package func follow(_ digest: String, as name: ImageName) throws(CommandError) {
-        if let pinned = image(name, digest: digest) {
-            try give(name, to: pinned)
-            return try noteArrival(of: name, isChosen: false)
+        try give(name, to: try bring(ordered: digest, as: name))
+        try noteArrival(of: name, isChosen: false)
+    }
+
+    /// The digest and the origin by which an order names this host's image. Another platform's image of the standing version is no change.
+    package func order(of image: StoredImage, named name: ImageName, after standing: WorkloadSpec?) -> (
+        digest: String, origin: ImageOrigin?
+    ) {
+        if let standing, let digest = standing.images[name],
+            digest == image.digest || standing.isSameVersion(image, as: name)
+        {
+            return (
+                digest,
+                standing.imageOrigins[name.full] ?? (image.index.isEmpty ? nil : ImageOrigin(of: image))
+            )
         }
-        var source = ImageSource(of: name)
-        source.domain = DomainImages(digest, paths)
-        guard source.domain != nil else { throw CommandError("no other host answers", fix: "see mesh hosts") }
-        _ = try bring(source, as: name)
+        guard image.index.isEmpty else { return (image.digest, ImageOrigin(of: image)) }
+        // An earlier release hasn't noted the platforms of an image that it pulled.
+        return (
+            image.digest,
+            origin(of: image.digest, named: name) ?? (isFetched(name) ? nil : ImageOrigin(of: image))
+        )
+    }
+
+    /// Whether the name's image has come from its registry.
+    package func isFetched(_ name: ImageName) -> Bool {
+        var target = [CChar](repeating: 0, count: 128)
+        let count = readlink(originLink(name), &target, target.count)
+        return count > 0
+            && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
     }
 
     /// Only the first host learns an image's health check from its source. The others find it in the orders.
@@ -61,6 +83,10 @@ extension ImageStore {
 }
 
 extension WorkloadSpec {
+    fileprivate func isSameVersion(_ image: StoredImage, as name: ImageName) -> Bool {
+        !image.index.isEmpty && imageOrigins[name.full]?.index == image.index
+    }
+
     /// The health check, if it comes from the image and not from the file.
     package var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
 }

@@ -40,8 +40,7 @@ package struct ImageStore {
 
     private func images(in directory: String) -> [StoredImage] {
         FileBytes.names(in: directory).filter { !$0.contains(".") }.compactMap {
-            let bytes = try? FileContent.read("\(directory)/\($0)", atMost: Limits.imageDocumentBytesMaximum)
-            return bytes.flatMap { try? StoredImage(canonical: $0) }
+            image(at: "\(directory)/\($0)")
         }.sorted { $0.title < $1.title }
     }
 
@@ -49,10 +48,25 @@ package struct ImageStore {
         images().first { $0.name == name.full && FileStatus(paths.imageTree($0)) != nil }
     }
 
-    /// Finds an image by digest, even if its name now refers to another.
+    /// The image that this host runs for an ordered digest, even if its name now refers to another.
     package func image(_ name: ImageName, digest: String) -> StoredImage? {
+        let pinned: StoredImage? = image(at: paths.imageFile(name, pinned: digest))
+        return [image(name).flatMap { $0.digest == digest ? $0 : nil }, pinned].compactMap { $0 }.first {
+            FileStatus(paths.imageTree($0)) != nil
+        }
+    }
+
+    /// This host's image of one version of a registry's.
+    package func image(_ name: ImageName, index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
-            $0.name == name.full && $0.digest == digest && FileStatus(paths.imageTree($0)) != nil
+            $0.name == name.full && $0.index == index && !index.isEmpty
+                && FileStatus(paths.imageTree($0)) != nil
+        }
+    }
+
+    private func image(at path: String) -> StoredImage? {
+        (try? FileContent.read(path, atMost: Limits.imageDocumentBytesMaximum)).flatMap {
+            try? StoredImage(canonical: $0)
         }
     }
 
@@ -64,6 +78,20 @@ package struct ImageStore {
     package func bring(
         _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, takesName: Bool = true
     ) throws(CommandError) -> StoredImage {
+        let access = RegistryAccess(paths)
+        var login: RegistryLogin? = login
+        if login == nil, source.registry != nil, source.domain == nil {
+            let found = RegistryLogin.find(for: name)
+            login = found.map { $0.isKnownToSkopeo ? nil : $0.login } ?? access.login(for: name)
+        }
+        return try access.using(name) { () throws(CommandError) in
+            try fetch(source, as: name, login: login, takesName: takesName)
+        }
+    }
+
+    private func fetch(_ source: ImageSource, as name: ImageName, login: RegistryLogin?, takesName: Bool)
+        throws(CommandError) -> StoredImage
+    {
         // Paths for which the image gives no mode, above all its root, must be readable whatever the caller's umask is.
         umask(0o022)
         try paths.makeImageDirectories()
@@ -83,6 +111,7 @@ package struct ImageStore {
             try login.write(for: name.registry, to: loginFile)
             source.loginFile = loginFile
         }
+        let version = try source.resolve(name)
         let staging = BlobStaging(layout: layout, paths: paths)
         if source.domain == nil {
             try staging.receive { () throws(CommandError) in try source.copy(into: layout) }
@@ -100,17 +129,22 @@ package struct ImageStore {
         }
         var stored = document.stored(as: name, original: try source.originalConfiguration())
         stored.arrived = UInt64(WallClock.now()) * 1_000
+        if let version { (stored.index, stored.platforms) = version }
         stored.hasOneOwner = try identities() == 1
         try unpack(layout, document, stored, by: tree)
         try keep(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
         if takesName {
             try give(name, to: stored)
-            try noteArrival(of: name, isChosen: source.domain == nil)
+            try noteArrival(of: name, isChosen: source.domain == nil && !source.isOrdered)
             if source.registry != nil { noteFetched(stored, as: name) }
         } else {
-            try write(stored, to: paths.imageFile(name, pinned: stored.digest))
+            try pin(stored, as: name, for: stored.digest)
         }
         return stored
+    }
+
+    func pin(_ image: StoredImage, as name: ImageName, for digest: String) throws(CommandError) {
+        try write(image, to: paths.imageFile(name, pinned: digest))
     }
 
     package func give(_ name: ImageName, to stored: StoredImage) throws(CommandError) {
@@ -283,13 +317,17 @@ package struct ImageStore {
 
     /// - Returns: the pinned images that orders still name.
     private func prunePinned() -> [StoredImage] {
-        let pinned = images(in: paths.pinnedImagesDirectory)
-        let ordered = pinned.isEmpty ? [] : StoredOrders.images(in: paths)
-        return pinned.filter { image in
-            guard let name = try? ImageName(parsing: image.name) else { return false }
-            if ordered.contains(where: { $0[name] == image.digest }) { return true }
-            unlink(paths.imageFile(name, pinned: image.digest))
-            return false
+        let files: [String] = FileBytes.names(in: paths.pinnedImagesDirectory).filter { !$0.contains(".") }
+        let ordered = files.isEmpty ? [] : StoredOrders.images(in: paths)
+        return files.map { "\(paths.pinnedImagesDirectory)/\($0)" }.compactMap { path in
+            guard let image = image(at: path), let name = try? ImageName(parsing: image.name) else {
+                return nil
+            }
+            if ordered.contains(where: { $0[name].map { paths.imageFile(name, pinned: $0) } == path }) {
+                return image
+            }
+            unlink(path)
+            return nil
         }
     }
 

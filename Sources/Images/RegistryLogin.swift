@@ -1,21 +1,28 @@
-// A user and a password for one pull, which no other process sees: skopeo reads them from a file that is removed at once.
+// A user and a password for a registry, which no other process sees: skopeo reads them from a file that is removed at once.
 
 import Glibc
 import HostSupport
 import SystemIO
+import Workloads
 
 package struct RegistryLogin {
-    let user: String
-    let password: String
+    /// `USER:PASSWORD` in Base64, as docker's file and HTTP have it.
+    let encoded: String
 
     package init(user: String, password: String) {
-        self.user = user
-        self.password = password
+        encoded = Base64.encode(Array("\(user):\(password)".utf8))
+    }
+
+    init?(encoded: String?) {
+        guard let encoded, !encoded.isEmpty,
+            encoded.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "+/=".contains($0)) })
+        else { return nil }
+        self.encoded = encoded
     }
 
     /// In the form of docker's own file.
     func write(for registry: String, to path: String) throws(CommandError) {
-        let entry = JSON.object(["auth": .text(Base64.encode(Array("\(user):\(password)".utf8)))])
+        let entry = JSON.object(["auth": .text(encoded)])
         let content = JSON.object([
             "auths": .object([JSON.Member(key: registry, value: entry)])
         ])
@@ -23,5 +30,67 @@ package struct RegistryLogin {
             throw CommandError(
                 "\(path) can't be written: \(errorText(error.code))", fix: "make room on the disk")
         }
+    }
+}
+
+// MARK: - The user's logins
+
+extension RegistryLogin {
+    /// The login that podman, skopeo or docker has for an image, in the order in which skopeo looks.
+    ///
+    /// - Returns: also whether skopeo finds it by itself, which it doesn't behind docker's `credsStore`.
+    static func find(for name: ImageName) -> (login: RegistryLogin, isKnownToSkopeo: Bool)? {
+        let variables: [String: String] = ProcessEnvironment.environment()
+        let home: String = variables["HOME"] ?? ""
+        let files: [String] = [
+            variables["REGISTRY_AUTH_FILE"] ?? variables["XDG_RUNTIME_DIR"].map {
+                $0 + "/containers/auth.json"
+            }
+                ?? "/run/containers/\(geteuid())/auth.json",
+            (variables["XDG_CONFIG_HOME"] ?? home + "/.config") + "/containers/auth.json",
+            (variables["DOCKER_CONFIG"] ?? home + "/.docker") + "/config.json",
+        ]
+        for case let content? in files.map({ FileBytes.read($0).flatMap(JSON.init(parsing:)) }) {
+            let entry: JSON.Member? = member(of: content["auths"], for: name)
+            if let helper = member(of: content["credHelpers"], for: name),
+                let login = ask(helper.value.text, for: helper.key)
+            {
+                return (login, true)
+            }
+            if let login = RegistryLogin(encoded: entry?.value["auth"].text) { return (login, true) }
+            // docker leaves an empty entry for each login in its store. No other registry is a reason to open a keyring.
+            if let entry, let login = ask(content["credsStore"].text, for: entry.key) {
+                return (login, false)
+            }
+        }
+        return nil
+    }
+
+    /// The entry whose key names most of the image: its registry, in any of docker's spellings, or a path below that.
+    private static func member(of entries: JSON, for name: ImageName) -> JSON.Member? {
+        guard case .object(let members) = entries else { return nil }
+        func scope(_ key: String) -> String {
+            let parts: [Substring] = key.split(separator: "/")
+            let place: String =
+                key.hasPrefix("http") && parts.count > 1 && parts[0].hasSuffix(":") ? String(parts[1]) : key
+            return ["index.docker.io", "registry-1.docker.io"].contains(place) ? "docker.io" : place
+        }
+        return members.filter { "\(name.registry)/\(name.repository)".isWithin(path: scope($0.key)) }
+            .max { scope($0.key).count < scope($1.key).count }
+    }
+
+    /// Asks one of docker's credential helpers. One that waits for a passphrase is given up.
+    private static func ask(_ helper: String?, for server: String) -> RegistryLogin? {
+        guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
+        let deadline: Int = monotonicMilliseconds() + 30_000
+        let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
+        guard
+            let run = try? ToolRun.run(
+                ["docker-credential-\(helper)", "get"], through: input,
+                hasStalled: { monotonicMilliseconds() > deadline }),
+            run.hasSucceeded, let answer = JSON(parsing: run.output), let user = answer["Username"].text,
+            let secret = answer["Secret"].text
+        else { return nil }
+        return RegistryLogin(user: user, password: secret)
     }
 }

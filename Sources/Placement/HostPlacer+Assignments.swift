@@ -55,7 +55,8 @@ extension HostPlacer {
             let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
             isLeaving =
                 isNext && launch?.standing == .ready && (spec.mayOverlap || isNeeded)
-                && !facts.volumeWriters.contains(slot.workload) && mayGoElsewhere(slot, spec)
+                && !facts.volumeWriters.contains(slot.workload) && !prefersThisHost(slot)
+                && mayGoElsewhere(slot, spec)
             // No working instance ends for a version whose image or program isn't here.
             let isPrepared =
                 !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
@@ -219,7 +220,8 @@ extension HostPlacer {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
         else { return false }
-        if let claim = known.assignments[slot], claim.isOver, claim.version == spec.version,
+        if let claim = known.assignments[slot], claim.isOver || claim.signs.contains(.once),
+            claim.version == spec.version,
             !spec.isForEachHost
         {
             return false

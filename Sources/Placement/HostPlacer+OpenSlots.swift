@@ -184,13 +184,18 @@ extension HostPlacer {
                 && known.hasRoom(on: host, for: spec)
         }
         let eased = fit.filter { $0.details.pressure == nil }
-        let orders = (eased.isEmpty ? fit : eased).map {
+        let preferred = prefersThisHost(slot) ? eased.filter { $0.host == hostStatus.host } : []
+        let orders = ([preferred, eased].first { !$0.isEmpty } ?? fit).map {
             (known.order(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
         if let best { known.add(slot, spec, on: best) }
         loads = known
         return best
+    }
+
+    func prefersThisHost(_ slot: Slot) -> Bool {
+        slot.number == 0 && facts.withLiveFiles.contains(slot.workload)
     }
 
     private mutating func withdraw(_ slot: Slot) {

@@ -21,6 +21,7 @@ extension HostPlacer {
             slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
             guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,
                 !facts.volumeWriters.contains(slot.workload), claim.standing == .ready, claim.isProved,
+                !claim.signs.contains(.once),
                 claim.version == spec.version, easedHost(for: slot, spec) != nil
             else { return nil }
             return (spec.placement.reserve.memory, spec.count, slot)

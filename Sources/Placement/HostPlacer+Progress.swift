@@ -121,7 +121,9 @@ extension HostPlacer {
             (host.duty != .drained || !hasOpenHost || spec.hasData(on: host))
                 && spec.placement.conditions.allSatisfy(host.meets)
         }.map(\.host)
-        return instances(of: spec).filter { hosts.contains($0.host) || $0.claim.isOver }
+        return instances(of: spec).filter {
+            hosts.contains($0.host) || $0.claim.isOver || $0.claim.signs.contains(.once)
+        }
     }
 
     private func hasFailed(_ instance: PlacedInstance, in scope: OrderScope) -> Bool {

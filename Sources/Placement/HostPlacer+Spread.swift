@@ -51,6 +51,7 @@ extension HostPlacer {
             guard all.count == Int(spec.count),
                 all.allSatisfy({
                     $0.claim.standing == .ready && $0.claim.isProved && $0.claim.version == spec.version
+                        && !$0.claim.signs.contains(.once)
                 })
             else { continue }
             guard let target = easedHost(for: slot, spec),

@@ -45,6 +45,8 @@ package struct HostPlacer: Sendable {
         package var unprepared: Set<WorkloadName> = []
         /// Workloads whose instances here write to volumes, named or not. No change or pressure moves them.
         package var volumeWriters: Set<WorkloadName> = []
+        /// Workloads that mount a project's directory of this host. Their first instance prefers this host, where edits show at once.
+        package var withLiveFiles: Set<WorkloadName> = []
         package var setbacks: [Setback] = []
         /// Workloads that a lease keeps from running twice.
         package var leased: Set<WorkloadName> = []
@@ -134,6 +136,8 @@ package struct HostPlacer: Sendable {
     /// When this host may next hand an instance over because of pressure; nil without pressure.
     var shedsAt: MonotonicTime?
     private var awakeAt: MonotonicTime?
+    /// When this host was last known to have missed the others' statuses.
+    private var awayAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
     /// When `decide` is due again, if nothing is heard before; each heartbeat may put it off.
     package var next: MonotonicTime? { .earlier(wakesAt, knowledge.nextSilence) }
@@ -229,8 +233,14 @@ package struct HostPlacer: Sendable {
     package mutating func stayAwake(at now: MonotonicTime) {
         if let awakeAt, now - awakeAt > knowledge.paced(Limits.placerSleepDuration) {
             knowledge.wakeUp(at: now)
+            awayAt = now
         }
         awakeAt = now
+    }
+
+    /// Whether this host has had time, since its start or its last sleep, to hear what the others did meanwhile.
+    package func hasCaughtUp(at now: MonotonicTime) -> Bool {
+        knowledge.hosts.isEmpty || awayAt.map { now - $0 >= Limits.catchUpDuration } ?? true
     }
 
     /// - Parameter launches: all slots that the runner has, however they are.
@@ -259,6 +269,7 @@ package struct HostPlacer: Sendable {
             hostStatus.refusals[name] = HostStatus.Refusal(version: spec.version, reason: obstacle)
         }
         knowledge.noteLiving(at: now)
+        if facts.isNewcomer || knowledge.isAlone { awayAt = now }
         adopt(launches)
         settleCounts(isNewcomer: facts.isNewcomer, at: now)
         var orders: [Order] = []
@@ -290,6 +301,8 @@ extension Limits {
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
     /// How long this host waits after its start to hear from the hosts that it knows from the disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
+    /// The time that sessions and statuses take to return after a boot or a sleep.
+    static let catchUpDuration = MonotonicTime.Duration.seconds(5)
     /// After a gap this long, a placer assumes that it was asleep itself, not that the others were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
     /// A host that was asked to take a slot, and doesn't within this time, is passed over.

@@ -15,6 +15,11 @@ extension HostStatus {
         package var own: Set<WorkloadName> = []
         /// Workloads whose images it has. Empty on hosts of earlier releases.
         package var imagesOf: Set<WorkloadName> = []
+        /// Workloads whose images for its processor it lacks, and could have from a registry alone.
+        package var needsRegistry: Set<WorkloadName> = []
+        /// The namespaces whose applied files it has.
+        package var filesOf: Set<String> = []
+        package var runs: [Slot: RunRecord] = [:]
         /// The epochs of its volumes, and the copies that it keeps of other hosts' volumes.
         package var volumeRecords: [VolumeRecord] = []
         /// By `NAMESPACE/NAME`. Nil on hosts of earlier releases, which know neither lineages nor the roles of mounts.
@@ -59,6 +64,9 @@ extension HostStatus {
             static let lineages: UInt64 = 122
             static let machine: UInt64 = 124
             static let imagesOf: UInt64 = 126
+            static let needsRegistry: UInt64 = 128
+            static let filesOf: UInt64 = 130
+            static let runs: UInt64 = 132
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
             static let ports: UInt64 = 142
@@ -67,7 +75,7 @@ extension HostStatus {
         /// Passed over by hosts that don't know them.
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
-            Key.instances, Key.lineages, Key.machine, Key.imagesOf,
+            Key.instances, Key.lineages, Key.machine, Key.imagesOf, Key.needsRegistry, Key.filesOf, Key.runs,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -88,7 +96,11 @@ extension HostStatus {
             fields[Key.pressure] = pressure.map(\.item)
             fields[Key.ports] = ports.map { .array($0.map(\.item)) }
             if !operates.isEmpty { fields[Key.operates] = .texts(operates) }
-            for (key, names) in [(Key.own, own), (Key.imagesOf, imagesOf)] where !names.isEmpty {
+            if !filesOf.isEmpty { fields[Key.filesOf] = .texts(filesOf.sorted()) }
+            if !runs.isEmpty { fields[Key.runs] = runs.item }
+            for (key, names) in [
+                (Key.own, own), (Key.imagesOf, imagesOf), (Key.needsRegistry, needsRegistry),
+            ] where !names.isEmpty {
                 fields[key] = .array(names.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
             }
         }
@@ -113,12 +125,19 @@ extension HostStatus {
                 leases[try Slot(row.item(0)).workload] = try LeaseStatus(row.item(1))
             }
             if fields.has(Key.operates) { operates = try fields.texts(Key.operates, "operated names") }
-            for item in try fields.optionalArray(Key.own, name) {
-                own.insert(try CBORFields(array: item, of: "own workloads").workload(0))
+            func workloads(_ key: UInt64) throws(CBORError) -> Set<WorkloadName> {
+                Set(
+                    try fields.optionalArray(key, name).map { (item) throws(CBORError) in
+                        try CBORFields(array: item, of: "workloads").workload(0)
+                    })
             }
-            for item in try fields.optionalArray(Key.imagesOf, name) {
-                imagesOf.insert(try CBORFields(array: item, of: "workloads with images").workload(0))
+            own = try workloads(Key.own)
+            imagesOf = try workloads(Key.imagesOf)
+            needsRegistry = try workloads(Key.needsRegistry)
+            if fields.has(Key.filesOf) {
+                filesOf = Set(try fields.texts(Key.filesOf, "namespaces with files"))
             }
+            runs = try [Slot: RunRecord](runs: fields.optionalArray(Key.runs, name))
         }
     }
 }

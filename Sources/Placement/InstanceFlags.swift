@@ -21,6 +21,8 @@ package struct InstanceFlags: OptionSet, Hashable, Sendable {
     package static let unhealthy = InstanceFlags(rawValue: 32)
     /// The instance's program has failed, and its spec allows no further start.
     package static let failed = InstanceFlags(rawValue: 64)
+    /// The instance runs, and its run is never begun twice. So it isn't handed over.
+    package static let once = InstanceFlags(rawValue: 128)
 
     package static let ready: InstanceFlags = [.started, .healthy, .settled]
     package static let completed: InstanceFlags = [.started, .succeeded, .settled]

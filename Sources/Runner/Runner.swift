@@ -317,12 +317,8 @@ final class Runner {
             }
             if name.workload == WorkloadName.domainStore { try prepareStoreStart() }
             if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
-            spec.environment += try beginLease(of: name) + [spec.mounts.variable].compactMap { $0 }
-            if spec.placement.count == .eachHost, entry.placement.scope == .domain, !spec.imageNames.isEmpty,
-                let host = placing?.host
-            {
-                spec.environment.append("\(MeshPaths.instanceHostName)=\(host)")
-            }
+            spec.environment += try beginLease(of: name) + launchVariables(of: entry)
+            noteBegin(of: entry)
             files.at(name.number).note(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
@@ -341,6 +337,7 @@ final class Runner {
         } catch {
             log("\(name): \(error)")
             recordEnd(.notStarted(error.description), of: name)
+            noteEnd(.notStarted(error.description), of: name)
             carryOut(supervisor.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
     }
@@ -358,13 +355,16 @@ final class Runner {
         let status: Int32 = ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0
         let said = Output.lastOutput(of: name.workload, files.at(name.number))
-        let end = isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
+        let isLate: Bool = supervisor.kept[name]?.run.isLate == true
+        let end: ProcessEnd =
+            isLate ? .expired : isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
         if case .running? = supervisor.kept[name]?.phase { log("\(name) ended: \(end.text)") }
         recordEnd(end, of: name, said: said)
+        noteEnd(end, of: name)
         carryOut(supervisor.ended(name, end, at: MonotonicTime.current()))
         // Record the final end, so that the next runner doesn't restart the instance either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
-            files.at(name.number).note(status, of: name.workload)
+            files.at(name.number).note(isLate ? SIGKILL : status, of: name.workload)
         }
     }
 

@@ -39,6 +39,7 @@ final class RequestRouter {
     private func answer(_ request: HostMessage) throws -> HostMessage {
         // A host that has just booted answers this before it hears its domain.
         if request == .inventory { return .bytes(HostInventory.answer(paths).encoded()) }
+        if let answer = try ProjectTransfer(paths).answer(request, over: link) { return answer }
         let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
         self.volumes = volumes
         switch request {
@@ -67,7 +68,8 @@ final class RequestRouter {
         case .repository(let volume, let id):
             try HeldRepository.serve(volume, keyID: id, over: link, volumes.hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .inventory, .query, .bytes, .done, .more, .morePages, .root, .pages, .expecting, .notice,
+        case .inventory, .query, .projectFiles, .offerFiles, .bytes, .done, .more, .morePages, .root, .pages,
+            .expecting, .notice,
             .blocks, .renewed,
             .refused:
             throw HostMessage.unexpected

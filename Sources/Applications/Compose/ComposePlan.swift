@@ -106,8 +106,9 @@ package struct ComposePlan {
     private mutating func softenEnds() {
         let positions = Dictionary(zip(workloads.map(\.configuration.workload), 0...)) { first, _ in first }
         for need in workloads.flatMap(\.configuration.needs) where need.condition == .completed {
-            guard let index = positions[need.workload], workloads[index].configuration.restart == .always
-            else { continue }
+            guard let index = positions[need.workload] else { continue }
+            workloads[index].job.isDeclared = true
+            guard workloads[index].configuration.restart == .always else { continue }
             workloads[index].configuration.restart = .onFailure
             let other = workloads[index]
             findings.append(

@@ -22,6 +22,9 @@ package struct ComposeProject: Sendable {
         /// The command that decrypts a file; nil for one that isn't encrypted.
         package var decryption: (String) -> SecretCommand? = { _ in nil }
 
+        /// Hears the name of each variable that the files ask for.
+        package var noteUse: @Sendable (String) -> Void = { _ in }
+
         package init(
             variables: [String: String] = [:], profiles: Set<String> = [], name: String? = nil,
             home: String = "/", tree: @escaping (ComposeSource) throws(FileNote) -> [ComposeValue],
@@ -44,6 +47,7 @@ package struct ComposeProject: Sendable {
     package let missing: [FileNote]
     let profiles: Set<String>
     let variables: [String: String]
+    private let noteUse: @Sendable (String) -> Void
     /// The variables of included projects, by their files.
     private let includedVariables: [String: [String: String]]
     /// The services that were made of `pre_start`.
@@ -70,6 +74,7 @@ package struct ComposeProject: Sendable {
         self.root = root
         profiles = readerContext.profiles
         variables = loader.variables
+        noteUse = readerContext.noteUse
         includedVariables = loader.includedVariables
         self.steps = steps
         let sources = (root["services"]?.entries ?? []).flatMap { $0.value["volumes_from"]?.items ?? [] }
@@ -89,7 +94,12 @@ package struct ComposeProject: Sendable {
 
     /// A variable that a value names without `$`. The `.env` of an included project counts for its files.
     func variable(_ name: String, for value: ComposeValue) -> String? {
-        variables[name] ?? includedVariables[value.source.path]?[name]
+        variable(name) ?? includedVariables[value.source.path]?[name]
+    }
+
+    func variable(_ name: String) -> String? {
+        noteUse(name)
+        return variables[name]
     }
 
     /// Services in the order of the file, without those whose profiles aren't chosen.
@@ -157,7 +167,7 @@ private struct Loader {
         if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty { return name }
         for tree in trees.reversed() {
             guard let value = tree["name"], let text = value.text, !text.isEmpty else { continue }
-            let interpolation = Interpolation(value: { variables[$0] }, missed: { _ in })
+            let interpolation = Interpolation(value: lookup, missed: { _ in })
             let name = try value.checked { () throws(ConfigurationError) in try interpolation.expand(text) }
             if !name.isEmpty { return name }
         }
@@ -183,6 +193,14 @@ private struct Loader {
 
     // MARK: Variables
 
+    /// Looks a name up among the variables of this moment.
+    private var lookup: (String) -> String? {
+        { [variables, noteUse = readerContext.noteUse] name in
+            noteUse(name)
+            return variables[name]
+        }
+    }
+
     /// The names of volumes get the project's name as it is written, since their data is stored under it.
     private mutating func interpolated(file tree: ComposeValue) throws(FileNote) -> ComposeValue {
         let value = try interpolated(tree)
@@ -199,8 +217,7 @@ private struct Loader {
         case .text(let text, let isPlain):
             guard text.utf8.contains(UInt8(ascii: "$")) else { return value }
             var missed: [String] = []
-            let known = variables
-            let interpolation = Interpolation(value: { known[$0] }, missed: { missed.append($0) })
+            let interpolation = Interpolation(value: lookup, missed: { missed.append($0) })
             let expanded = try value.checked { () throws(ConfigurationError) in
                 try interpolation.expand(text)
             }
@@ -335,7 +352,6 @@ private struct Loader {
             files = names.map { (name: String) -> String in item.source.whole(name, home: readerContext.home)
             }
         }
-        let known = variables
         var own: [String: String] = [:]
         for path in files {
             guard let text = try readerContext.read(path) else {
@@ -343,7 +359,7 @@ private struct Loader {
                 throw item.note("the env_file \(path) can't be read", fix: "make it, or correct its name")
             }
             do throws(FileNote) {
-                for variable in try DotEnv.read(text, outer: { known[$0] }, earlier: own) {
+                for variable in try DotEnv.read(text, outer: lookup, earlier: own) {
                     own[variable.name] = variable.value ?? own[variable.name]
                 }
             } catch { throw FileNote(error.line, error.error, file: path) }

@@ -23,7 +23,7 @@ extension ComposeService {
         build.target = try value["target"]?.string("target") ?? ""
         build.pulls = try value["pull"]?.flag("pull") == true
         for entry in try value["args"]?.pairs() ?? [] {
-            build.arguments[entry.key] = entry.value.text ?? project.variables[entry.key]
+            build.arguments[entry.key] = entry.value.text ?? project.variable(entry.key)
         }
         build.options = try buildOptions(value)
         try readBuildContexts(value, &build)

@@ -100,6 +100,7 @@ extension ComposeService {
         configuration.restart = try value.checked { () throws(ConfigurationError) in
             try ConfigurationGrammar.restart(text)
         }
+        workload.forbidsRestart = configuration.restart == .never
     }
 
     mutating func readStopSignal(_ value: ComposeValue) throws(FileNote) {
@@ -139,7 +140,9 @@ extension ComposeService {
         switch try value["mode"]?.string("mode") ?? "replicated" {
         case "replicated": break
         case "global": configuration.placement.count = .eachHost
-        case "replicated-job", "global-job": configuration.restart = .onFailure
+        case "replicated-job", "global-job":
+            configuration.restart = .onFailure
+            workload.job.isDeclared = true
         case let mode:
             throw value.note("the mode \(mode) isn't known", fix: "write replicated or global")
         }
@@ -151,6 +154,7 @@ extension ComposeService {
                     "the condition \(condition) isn't known", fix: "write any, on-failure or none")
             }
             configuration.restart = restart
+            workload.forbidsRestart = restart == .never
         } else if value["restart_policy"] != nil {
             configuration.restart = .always
         }

@@ -213,7 +213,7 @@ package struct ComposeService {
     private mutating func fileVariables(beside own: [String: String]) throws(FileNote) -> [String] {
         var variables: [String] = []
         var earlier: [String: String] = [:]
-        let known = project.variables
+        let known: (String) -> String? = project.variable
         var missing: [FileNote] = []
         for item in ComposeMerge.unique(value["env_file"]?.items ?? [], "env_file") {
             let name = try (item["path"] ?? item).string("env_file")
@@ -227,11 +227,11 @@ package struct ComposeService {
             let found: [DotEnv.Variable]
             do throws(FileNote) {
                 found = try DotEnv.read(
-                    text, isRaw: isRaw, outer: { known[$0] ?? own[$0] }, earlier: earlier,
+                    text, isRaw: isRaw, outer: { known($0) ?? own[$0] }, earlier: earlier,
                     missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
             } catch { throw FileNote(error.line, error.error, file: path) }
             for variable in found {
-                guard let text = variable.value ?? known[variable.name] else { continue }
+                guard let text = variable.value ?? known(variable.name) else { continue }
                 earlier[variable.name] = text
                 variables.append("\(variable.name)=\(text)")
             }

@@ -73,6 +73,9 @@ package struct ComposeWorkload: Sendable {
     /// How long it may take to end; nil where the file says nothing.
     package var stopTimeout: MonotonicTime.Duration?
     package var limits: [Preparation.Limit] = []
+    package var job = JobSettings()
+    /// Whether the file itself forbids a restart, which is also compose's default.
+    package var forbidsRestart = false
     /// Directories and files of the host's that lie in its tree.
     package var hostPaths: [HostPath] = []
     package var files: [ManagedFile] = []

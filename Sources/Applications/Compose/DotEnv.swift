@@ -56,6 +56,14 @@ package enum DotEnv {
         return found
     }
 
+    /// A line that is read as exactly this value.
+    package static func line(_ name: String, _ value: String) -> String {
+        let escaped: [UInt8] = value.utf8.flatMap {
+            "\\\"$".utf8.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0]
+        }
+        return "\(name)=\"\(String(decoding: escaped, as: UTF8.self))\"\n"
+    }
+
     private struct Scanner {
         private let bytes: [UInt8]
         private var position = 0

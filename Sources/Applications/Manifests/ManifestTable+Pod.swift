@@ -79,7 +79,9 @@ extension ManifestField {
             ManifestField("hostIPC") { (_, value) throws(FileNote) in try refuseTrue(value) },
             ManifestField("shareProcessNamespace", .asWritten, "which is so in any case"),
             ManifestField("os", .asWritten, "", .fields([ManifestField("name")])),
-            ManifestField("activeDeadlineSeconds", .otherwise("time doesn't end it; mesh stop does")),
+            ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
+                try pod.readDeadline(value, isOfPod: true)
+            },
             ManifestField("dnsPolicy", .withoutEffect(.networks)),
             ManifestField("dnsConfig", .withoutEffect(.networks)),
             ManifestField("setHostnameAsFQDN", .withoutEffect(.networks)),

@@ -125,19 +125,24 @@ extension ManifestField {
             ManifestField("parallelism") { (pod, value) throws(FileNote) in try pod.readParallelism(value) },
             ManifestField("completions") { (pod, value) throws(FileNote) in try pod.readCompletions(value) },
             ManifestField("suspend") { (pod, value) throws(FileNote) in try pod.readSuspension(value) },
-            ManifestField("backoffLimit", .otherwise("it is retried indefinitely with growing delays")) {
+            ManifestField(
+                "backoffLimit", .asWritten,
+                "for each instance, with pauses that double from 0.8 s; without it there is no limit"
+            ) {
                 (pod, value) throws(FileNote) in try pod.readRetries(value)
             },
             ManifestField(
                 "completionMode", .asWritten,
                 "`Indexed`: a workload each, which `JOB_COMPLETION_INDEX` tells its number"),
-            ManifestField("activeDeadlineSeconds", .otherwise("time doesn't end it; mesh stop does")),
+            ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
+                try pod.readDeadline(value, isOfPod: false)
+            },
             ManifestField("ttlSecondsAfterFinished", .otherwise("its end and output stay until mesh rm")),
         ]
         + all("selector", "manualSelector", "podReplacementPolicy", "managedBy", fate: .withoutEffect(.notes))
         + all(
             "backoffLimitPerIndex", "maxFailedIndexes", "podFailurePolicy", "successPolicy",
-            fate: .otherwise("each program is tried again until it succeeds"))
+            fate: .otherwise("each program is tried again until it succeeds, or backoffLimit ends it"))
 
     static let cronJob: [ManifestField] =
         [

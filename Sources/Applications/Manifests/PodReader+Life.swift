@@ -134,7 +134,9 @@ extension PodReader {
             throw value.note("a Job has an end", fix: "write restartPolicy: Never, or OnFailure")
         case ("Always", _): configuration.restart = .always
         case ("OnFailure", .pod): configuration.restart = .onFailure
-        case ("Never", .pod): configuration.restart = .never
+        case ("Never", .pod):
+            configuration.restart = .never
+            workload.forbidsRestart = true
         case ("OnFailure", _), ("Never", _):
             throw value.note(
                 "a \(object.kind.rawValue) starts its programs again",
@@ -145,10 +147,23 @@ extension PodReader {
     }
 
     mutating func readRetries(_ value: ComposeValue) throws(FileNote) {
-        if try value.integer("backoffLimit") == 0 {
+        let retries: Int = try value.integer("backoffLimit")
+        if retries == 0 {
             configuration.restart = .never
-            tell(.asWritten)
+        } else {
+            workload.job.retries = UInt32(clamping: retries)
         }
+    }
+
+    /// - Parameter isOfPod: a Job's Pod is one of its tries.
+    mutating func readDeadline(_ value: ComposeValue, isOfPod: Bool) throws(FileNote) {
+        guard isJob || object.kind == .pod else {
+            return tell(.otherwise("only a Job or a Pod has a deadline"))
+        }
+        let seconds: Int = try value.integer("activeDeadlineSeconds")
+        guard seconds > 0 else { return tell(.otherwise("a deadline of 0 is none")) }
+        let duration = MonotonicTime.Duration.seconds(min(UInt64(seconds), Limits.jobSecondsMaximum))
+        if isOfPod, isJob { workload.job.tryDeadline = duration } else { workload.job.deadline = duration }
     }
 
     // MARK: Count

@@ -67,6 +67,7 @@ package struct PodReader {
     mutating func read() {
         configuration.serves = [.any]
         configuration.restart = isJob ? .onFailure : .always
+        workload.job.isDeclared = isJob
         // Kubernetes' default for a CronJob.
         if object.kind == .cronJob { configuration.schedule.overlap = .allow }
         if object.kind == .daemonSet { configuration.placement.count = .eachHost }

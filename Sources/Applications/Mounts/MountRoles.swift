@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   The first rule that fits holds: the file's `scratch:`, `shared:` and `local:`; parts of the host; binds that can't leave;
-//   instances' own mounts; data; read-only files; other read-only binds. Nested binds with data are one volume, the outermost.
+//   instances' own mounts; data; read-only files and the project's read-only directories; other read-only binds. Nested binds with data are one volume, the outermost.
 //   Its name comes from its path relative to the project, so that every checkout of the project gives the same name.
 
 import Identity
@@ -42,6 +42,8 @@ package struct MountRoles {
         /// False while a host has a release that moves named volumes alone.
         package var movesAll = true
         package var kind: (String) -> FileKind = { _ in .directory }
+        /// Why a directory's files can't travel; nil where they can.
+        package var obstacleToTravel: (String) -> String? = { _ in nil }
         /// Follows the links in a path.
         package var resolve: (String) -> String = { $0 }
 
@@ -71,6 +73,35 @@ package struct MountRoles {
         }
         try nameBinds(marks)
         nameImageVolumes()
+        findProjectDirectories()
+    }
+
+    /// Read-only directories of the project travel, unless something writes into them.
+    private mutating func findProjectDirectories() {
+        guard surroundings.movesAll else { return }
+        let written: [String] =
+            mounts.joined().filter { !$0.isReadOnly && $0.role != .host }.compactMap(\.path)
+            + surroundings.standing.filter {
+                $0.workload.namespace != services.first?.spec.workload.namespace
+            }
+            .flatMap(\.mounts).compactMap(\.origin?.path).filter { !$0.isEmpty }
+            + [surroundings.stateDirectory].filter { !$0.isEmpty }
+        for (index, service) in services.enumerated() where service.spec.directory != "/" {
+            for (number, mount) in mounts[index].enumerated() where mount.role == .host && mount.isReadOnly {
+                guard let path = mount.path, path.isWithin(path: service.spec.directory),
+                    [.directory, .missing].contains(surroundings.kind(path)),
+                    !MountRoles.isOfHost(path, isReadOnly: true, isInProject: true)
+                else { continue }
+                let real: String = surroundings.resolve(path)
+                let isWritten: Bool = written.contains { surroundings.resolve($0).overlaps(path: real) }
+                guard let reason = isWritten ? "programs write to it" : surroundings.obstacleToTravel(path)
+                else {
+                    mounts[index][number].role = .project
+                    continue
+                }
+                reasons[path] = reasons[path] ?? reason
+            }
+        }
     }
 
     private static func mounts(of service: Service) -> [Mount] {
@@ -242,9 +273,9 @@ package struct MountRoles {
     private func standingRoots(beside service: Service) -> [Root] {
         surroundings.standing.filter { $0.workload.namespace == service.spec.workload.namespace }.flatMap {
             spec in
-            spec.mounts.compactMap { mount -> Root? in
+            spec.mounts.flatMap { mount -> [Root] in
                 guard mount.role == .data, let path = mount.path, path.hasSuffix(mount.subpath) else {
-                    return nil
+                    return []
                 }
                 let root = String(path.dropLast(mount.subpath.count))
                 // The name tells whether its path was taken relative to a project's directory.
@@ -253,11 +284,13 @@ package struct MountRoles {
                     directory = String(directory[..<slash])
                     let key: String = MountRoles.key(of: root, in: directory)
                     if MountRoles.volumeName(ofKey: key) == mount.volume {
-                        return Root(
-                            volume: mount.volume, path: MountRoles.whole(key, in: service.spec.directory))
+                        // A file that spells the whole path means the same data in every checkout, too.
+                        return [MountRoles.whole(key, in: service.spec.directory), root].map {
+                            Root(volume: mount.volume, path: $0)
+                        }
                     }
                 }
-                return Root(volume: mount.volume, path: root)
+                return [Root(volume: mount.volume, path: root)]
             }
         }
     }

@@ -17,6 +17,7 @@ package struct AppliedCompose {
     /// Files that volumes name, and that aren't there.
     package private(set) var missing: [ComposeFinding] = []
     package let networks: SharedNetworks
+    let inputs: ComposeInputs
 
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
@@ -28,6 +29,7 @@ package struct AppliedCompose {
     ) throws {
         let directory = ComposeDirectory(files, isExact: !options.file.isEmpty)
         source = directory.files[0]
+        inputs = directory.inputs
         do {
             let surroundings = try directory.readerContext(options)
             let project = try ComposeProject(directory.files, directory: directory.directory, surroundings)
@@ -64,7 +66,7 @@ package struct AppliedCompose {
         workload.hostPaths.compactMap { place in
             let isDevice = Device.isHardware(place.path)
             guard FileStatus(place.path) == nil, isDevice || !place.isMade,
-                !isDevice || DomainHosts.running(paths) == nil
+                !isDevice || DomainHosts.running(paths) == nil, !isInDomain(place.path, of: workload, paths)
             else { return nil }
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
@@ -73,6 +75,22 @@ package struct AppliedCompose {
                     fix: isDevice ? "attach that device, or take it out" : "make it, or correct its name"))
         }
     }
+
+    /// Whether the domain has that file as data already, so that this checkout needs none.
+    private static func isInDomain(_ path: String, of workload: ComposeWorkload, _ paths: MeshPaths) -> Bool {
+        let standing = StoredOrders.order(
+            PlacementOrder.key(of: workload.configuration.workload), .domain, in: paths)?.spec
+        let targets: [String] = workload.configuration.images.flatMap(\.volumes).filter {
+            $0.source == .path(path)
+        }.map(\.target)
+        return standing?.mounts.contains {
+            $0.isRedirected && targets.contains($0.target)
+                && $0.path?.split(separator: "/").last == path.split(separator: "/").last
+        } == true
+    }
+
+    /// Whether `mesh config export` has written these files, of a project of this name.
+    package var isExport: Bool { inputs.shell[ComposeInputs.exportVariable] == plan.namespace }
 
     /// The findings that keep the project from being applied.
     package var refusals: [ComposeFinding] { plan.findings.filter(\.isRefusal) + missing }
@@ -98,7 +116,11 @@ package struct AppliedCompose {
             // The domain's project may have been applied on another host, from another directory.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
             // After the loss of that host its orders are signed here, and its file is gone.
-            guard isOwn || StoredOrders.isSignedHere(name, in: paths) && FileStatus(spec.source) != nil else {
+            guard
+                isOwn
+                    || !isExport && StoredOrders.isSignedHere(name, in: paths)
+                        && FileStatus(spec.source) != nil
+            else {
                 continue
             }
             throw CommandError(

@@ -20,10 +20,12 @@ package enum AppliedImages {
         for index in workloads.indices {
             let configuration = workloads[index].configuration
             let updated = try updatedSpec(of: workloads[index], in: paths, isFresh: isFresh)
-            var digests = ImageDigests()
+            let standing: WorkloadSpec? = StoredOrders.spec(of: configuration.workload, in: paths)
+            var (digests, origins): (ImageDigests, [String: ImageOrigin]) = (ImageDigests(), [:])
             for settings in configuration.images {
                 let name = try ImageArgument.name(settings.name)
                 var health: HealthCheck?
+                origins[name.full] = standing?.imageOrigins[name.full]
                 if let updated, let digest = updated.images[name] {
                     digests[name] = digest
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
@@ -35,7 +37,8 @@ package enum AppliedImages {
                         if let known = store.image(name) { known } else if pulls {
                             try store.bringFromAnywhere(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
-                    digests[name] = image?.digest
+                    let ordered = image.map { store.order(of: $0, named: name, after: standing) }
+                    (digests[name], origins[name.full]) = (ordered?.digest, ordered?.origin)
                     health = image.flatMap {
                         $0.healthCheck ?? store.healthCheck(ofImage: $0.digest, named: name)
                     }
@@ -49,7 +52,28 @@ package enum AppliedImages {
                 if let health { workloads[index].checkMembers(of: settings.name, by: health) }
             }
             workloads[index].spec.images = digests
+            workloads[index].spec.imageOrigins = origins
             if configuration.placement.update.isSet { workloads[index].spec.orderImages() }
+        }
+    }
+
+    /// Keeps the logins and the proxy with which the runner is to look for newer images.
+    ///
+    /// - Returns: a warning for each registry that would refuse it.
+    package static func prepareUpdates(of workloads: [AppliedWorkload], in paths: MeshPaths) -> [String] {
+        let followed: [ImageName] = workloads.filter(\.configuration.placement.update.isSet).flatMap(
+            \.configuration.images
+        )
+        .compactMap { try? ImageName(parsing: $0.name) }
+        var access = RegistryAccess(paths)
+        return Set(followed).filter { $0.digest == nil }.sorted { $0.full < $1.full }.compactMap { name in
+            do { try access.keep(for: name) } catch {
+                return
+                    "warning: the login for updates of \(name.familiar) can't be kept: \(CommandError(error).what)"
+            }
+            guard TagProbe.ask(for: name, paths) == .refused else { return nil }
+            return
+                "warning: updates of \(name.familiar) will fail, since its registry wants a login: mesh image pull --login USER \(name.familiar)"
         }
     }
 

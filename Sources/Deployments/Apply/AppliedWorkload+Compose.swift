@@ -28,6 +28,9 @@ extension AppliedWorkload {
         self.init(workload.configuration, source: source, directory: directory)
         spec.preparation.limits = workload.limits
         generatedVolumes = Set(workload.files.map(\.name))
+        let isJob: Bool = workload.job.isDeclared || workload.forbidsRestart && spec.job.isDeclared
+        spec.job = workload.job
+        spec.job.isDeclared = isJob
         spec.labels = workload.labels
         spec.networks = workload.networks
         if let timeout = workload.stopTimeout { spec.stopTimeout = timeout }

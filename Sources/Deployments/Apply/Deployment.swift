@@ -21,6 +21,8 @@ package struct Deployment {
         let change: SpecChange
         /// Whether the order that holds says the same, and isn't stopped.
         let isSame: Bool
+        /// Whether the order has new facts for other commands all the same, such as the files that were applied.
+        var hasNewFacts = false
         /// The former order, where it works and can come back should the new version fail.
         var fallback: PlacementOrder.Subject?
         /// Whether the workload was stopped or removed, after which its owner may have replaced its files on purpose.
@@ -46,6 +48,10 @@ package struct Deployment {
     private let trustDomain: String?
     /// Their orders are sent again, even if nothing has changed.
     private var orphans: Set<WorkloadName> = []
+    /// The archives that other hosts lack, each with its workloads.
+    private var newDirectories: [String: [WorkloadName]] = [:]
+    private var newSources: [String: [WorkloadName]] = [:]
+    private var replaced: [WorkloadSpec] = []
 
     /// Whether something is to come back after a reboot that wasn't before.
     package var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
@@ -97,12 +103,15 @@ package struct Deployment {
             notes += origins.notes
         }
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), directories.paths)
+        var projectDirectories = ProjectDirectories(directories.paths, isDryRun: isDryRun)
         for var workload in Need.sorted(workloads, by: \.spec) {
             let name = workload.spec.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
             let standing = try hosts[scope]?.order(of: name)?.spec ?? hosts[.host]?.order(of: name)?.spec
             if let standing { noteCoveredVolumes(of: standing, by: workload, directories.paths) }
             try keys.settle(&workload.spec, after: standing, isDryRun: isDryRun)
+            try projectDirectories.settle(&workload.spec, after: standing, in: scope)
+            noteSource(of: workload.spec, after: standing, in: scope)
             let parts = AppliedPlacement.parts(of: workload, after: standing, in: scope, directories.paths)
             for part in parts {
                 let former =
@@ -116,7 +125,19 @@ package struct Deployment {
                 formerPortRelays.append((name.portRelay, scope))
             }
         }
+        newDirectories = projectDirectories.new
+        notes += projectDirectories.notes
         try findFormerWriters(among: departed)
+    }
+
+    private mutating func noteSource(
+        of spec: WorkloadSpec, after standing: WorkloadSpec?, in scope: OrderScope
+    ) {
+        if let standing { replaced.append(standing) }
+        guard scope == .domain, let digest = spec.appliedSource?.digest,
+            digest != standing?.appliedSource?.digest
+        else { return }
+        newSources[digest, default: []].append(spec.workload)
     }
 
     /// A service that was renamed must not write to its data beside its successor.
@@ -205,6 +226,9 @@ package struct Deployment {
         if scope == .domain, let domain = hosts[.domain] {
             try ExclusiveHome.settle(&workload.spec, former: old, &homes, domain)
             BindOrigins.complete(&workload.spec)
+            if let old { workload.keepSpelling(of: old) }
+            // The domain remembers a job's run beyond a stop, since a move of its data stops it too.
+            if isStopped, old?.restart != .always, old?.schedule.isSet == false { turn += 1 }
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
@@ -215,6 +239,9 @@ package struct Deployment {
             scope: scope, spec: spec, turn: turn, change: change,
             isSame: change == .none && !isStopped && !isOrphan && old?.placement == workload.spec.placement
                 && old?.mounts == workload.spec.mounts)
+        step.hasNewFacts =
+            old?.appliedSource != spec.appliedSource || old?.imageOrigins != spec.imageOrigins
+            || old?.job != spec.job
         step.wasDown = old == nil || isStopped
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         if let old, change.needsStart, !step.isPortRelay { step.fallback = try fallback(of: step, to: old) }
@@ -260,6 +287,21 @@ package struct Deployment {
     // MARK: Carrying it out
 
     package func carryOut(_ outcomes: inout ManagedOutcomes) throws {
+        guard let paths = hosts[.host]?.runner.paths else { return }
+        // Hosts that lack a directory refuse its workload, so the files go before the orders.
+        for failure in ProjectTransfer(paths).offer(newDirectories, isForManagers: false) {
+            Notices.send(Table.visible("warning: the project's files haven't reached \(failure)") + "\n")
+        }
+        try sendOrders(&outcomes)
+        for failure in ProjectTransfer(paths).offer(newSources, isForManagers: true) {
+            Notices.send(
+                Table.visible("warning: the applied files haven't reached \(failure); it fetches them later")
+                    + "\n")
+        }
+        ProjectStore(paths).sweep(after: replaced)
+    }
+
+    private func sendOrders(_ outcomes: inout ManagedOutcomes) throws {
         for (_, stop, scope) in formerWriters { try hosts[scope]?.send(stop) }
         for (name, _, scope) in formerWriters { try hosts[scope]?.waitUntilEnded([name]) }
         for (portRelay, scope) in formerPortRelays { try hosts[scope]?.send(.remove(portRelay)) }
@@ -268,7 +310,8 @@ package struct Deployment {
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             let before = try processes()
             // This host's own runner also starts again what has ended.
-            for step in part where step.set == nil && (!step.isSame || step.scope == .host) {
+            for step in part
+            where step.set == nil && (!step.isSame || step.hasNewFacts || step.scope == .host) {
                 try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
             }
             // Beside a gateway a port relay runs on hosts of earlier releases alone, which aren't waited for.

@@ -1,19 +1,11 @@
 // Kubernetes fetches an image of the tag `latest` again whenever a Pod is made. One that was imported or built here has no
 // registry to ask, and so mesh notes which ones were fetched.
 
-import Glibc
 import HostSupport
 import Images
 import Workloads
 
 extension ImageStore {
-    private func isFetched(_ name: ImageName) -> Bool {
-        var target = [CChar](repeating: 0, count: 128)
-        let count = readlink(originLink(name), &target, target.count)
-        return count > 0
-            && image(name)?.digest.utf8.elementsEqual(target[..<count].map(UInt8.init(bitPattern:))) == true
-    }
-
     /// Fetches these images again. If a registry is unreachable, the local image stays.
     func follow(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ImageName(parsing: $0) }) where isFetched(name) {

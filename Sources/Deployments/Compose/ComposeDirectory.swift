@@ -15,6 +15,7 @@ package struct ComposeDirectory {
     /// Whole paths.
     let files: [String]
     let directory: String
+    let inputs = ComposeInputs()
 
     /// - Parameters:
     ///   - files: whole paths.
@@ -43,7 +44,7 @@ package struct ComposeDirectory {
         let given = paths + (options?.file ?? [])
         guard given.isEmpty else { return given }
         let here = whole(".").dropLast(2)
-        let variables = ProcessEnvironment.environment()
+        let variables = (try? ComposeInputs.shell(in: String(here))) ?? ProcessEnvironment.environment()
         let own = try? text(here + "/.env").map { try DotEnv.read($0, outer: { variables[$0] }) }
         func variable(_ name: String) -> String? {
             variables[name] ?? own?.last { $0.name == name }?.value
@@ -60,7 +61,7 @@ package struct ComposeDirectory {
         }
         throw CommandError(
             "no file is named, and neither this directory nor one above it has a compose.yaml",
-            fix: "name a file",
+            fix: "name a file; mesh config export PROJECT DIRECTORY gives back those of a running project",
             exitCode: 64)
     }
 
@@ -95,21 +96,35 @@ package struct ComposeDirectory {
     // MARK: Surroundings
 
     func readerContext(_ options: ComposeSelection) throws(FileNote) -> ComposeProject.ReaderContext {
-        let shell = ProcessEnvironment.environment()
+        let shell = try ComposeInputs.shell(in: directory)
+        let inputs: ComposeInputs = inputs
         var variables = shell
         var missing: [FileNote] = []
-        let paths =
-            options.envFile.isEmpty ? [directory + "/.env"] : options.envFile.map(ComposeDirectory.whole)
-        for path in paths {
-            guard let text = try ComposeDirectory.text(path) else {
-                if options.envFile.isEmpty { continue }
+        let exported: Substring? = shell[ComposeInputs.exportVariable].flatMap { _ in
+            shell["COMPOSE_ENV_FILES"]?[...]
+        }
+        let named: [String] =
+            options.envFile.isEmpty
+            ? (exported ?? "").split(separator: ",").map { MountRoles.whole(String($0), in: directory) }
+            : options.envFile.map { MountRoles.whole(ComposeDirectory.whole($0), in: "/") }
+        func read(_ path: String) throws(FileNote) -> String? {
+            inputs.files.insert(path)
+            return try ComposeDirectory.text(path)
+        }
+        for path in named.isEmpty ? [MountRoles.whole(".env", in: directory)] : named {
+            guard let text = try read(path) else {
+                if named.isEmpty { continue }
                 throw FileNote(
                     1, ConfigurationError("the file can't be read", fix: "check its name and permissions"),
                     file: path)
             }
             do throws(FileNote) {
                 let found = try DotEnv.read(
-                    text, outer: { shell[$0] }, earlier: variables,
+                    text,
+                    outer: {
+                        inputs.usedNames.insert($0)
+                        return shell[$0]
+                    }, earlier: variables,
                     missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
                 for variable in found where shell[variable.name] == nil {
                     variables[variable.name] = variable.value ?? variables[variable.name]
@@ -121,7 +136,19 @@ package struct ComposeDirectory {
         var surroundings = ComposeProject.ReaderContext(
             variables: variables, profiles: Set(chosen.map { $0.filter { $0 != " " } }),
             name: options.projectName,
-            home: variables["HOME"] ?? "/", tree: ComposeDirectory.tree, read: ComposeDirectory.text)
+            home: variables["HOME"] ?? "/",
+            tree: { (source) throws(FileNote) in
+                inputs.files.insert(source.path)
+                return try ComposeDirectory.tree(source)
+            }, read: read)
+        surroundings.noteUse = { inputs.usedNames.insert($0) }
+        let isFound: Bool =
+            ComposeDirectory.names.contains { files[0].hasSuffix("/" + $0) }
+            && files.dropFirst().allSatisfy(ComposeDirectory.override(of: files[0]).contains)
+        inputs.shell = shell
+        inputs.profiles =
+            options.profile.isEmpty && shell["COMPOSE_PROFILES"] == nil ? [] : surroundings.profiles
+        inputs.choices = [("COMPOSE_FILE", isFound ? [] : files, ":"), ("COMPOSE_ENV_FILES", named, ",")]
         surroundings.missing = missing
         surroundings.decryption = SOPSFile.decryption(of:)
         return surroundings

@@ -51,7 +51,7 @@ package struct AppliedMounts {
     private static func take(_ mounts: [Mount], into workload: inout AppliedWorkload) {
         // Other hosts can't tell that a path is a socket or a device here, and would take it for data.
         workload.spec.mounts = mounts.filter { mount in
-            mount.isStated
+            mount.isStated || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly
                     && !MountRoles.isOfHost(mount.path ?? "/", isReadOnly: false)
         }

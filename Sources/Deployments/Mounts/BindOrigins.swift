@@ -104,7 +104,10 @@ struct BindOrigins {
             return former.origin?.host == here
                 ? former.origin.map { known in
                     var moved: Mount.Origin = known
-                    moved.path = mount.origin?.path ?? known.path
+                    // A second checkout beside the first one has none of its data.
+                    if hasContent(mount, of: spec) || FileStatus(known.path) == nil {
+                        moved.path = mount.origin?.path ?? known.path
+                    }
                     return moved
                 } : former.origin
         }

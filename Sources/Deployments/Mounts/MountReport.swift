@@ -69,7 +69,8 @@ extension AppliedMounts {
         case .shared: return "shared\(reason): the service runs where the path exists, and nothing is copied"
         case .scratch: return "scratch: it may begin empty on any host"
         case .instance: return "each instance has its own, without a copy"
-        case .host: return "each host's own: the service runs where the path exists"
+        case .host: return "each host's own\(reason): the service runs where the path exists"
+        case .project: return "project files: other hosts get them as they are at each apply"
         case .carried: return "a read-only file: it travels with the service, up to 1 MiB"
         }
     }

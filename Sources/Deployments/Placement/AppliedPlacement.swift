@@ -117,7 +117,7 @@ package enum AppliedPlacement {
         }
     }
 
-    private static let carriedBytesMaximum = 1 << 20
+    static let carriedBytesMaximum = 1 << 20
 
     /// A file, or all of a directory; nil where there is no room for them.
     private static func files(_ path: String, as name: String, _ room: inout Int) -> [CarriedFile]? {

@@ -73,15 +73,14 @@ package struct SOPSFile {
         else { throw wrong }
         var text = ""
         for member in members {
-            var value: String
+            let value: String
             switch member.value {
             case .list, .object: throw wrong
             case .null: value = ""
             case .text, .bool, .number: value = member.value.text ?? member.value.description
             }
             SecretSources.hide(value)
-            for letter in ["\\", "\"", "$"] { value = value.replacing(letter, with: "\\" + letter) }
-            text += "\(member.key)=\"\(value)\"\n"
+            text += DotEnv.line(member.key, value)
         }
         return Array(text.utf8)
     }

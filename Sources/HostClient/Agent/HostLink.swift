@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Any host may name a workload `mesh/…`, so the sidecars' session proves no more than membership. Inside it the two ends
-//   run Noise NN, and sign its hash with their issuers' keys, the caller also with its operator's key if it has one. The
+//   run Noise NN, and sign its hash with their issuers' keys, and with their operators' keys if they have one. The
 //   certificates of these keys say for which names a host may have data, or decide about it.
 
 import AgentLogic
@@ -124,7 +124,10 @@ package final class HostLink {
             return .array([.bytes(certificate.encoded), .bytes(signed.encoded())])
         }
         var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
-        if isCaller, let key = try OperatorKey.own(paths) { proofs.append(proof(key.certificate, key.key)) }
+        // A host answers others also if its operator's key can't be read.
+        if let key = isCaller ? try OperatorKey.own(paths) : try? OperatorKey.own(paths) {
+            proofs.append(proof(key.certificate, key.key))
+        }
         try send(CBOR.array(proofs).encoded())
         proved = HostLink.certificates(
             in: try receive(atMost: HostLink.recordBytes),

@@ -45,6 +45,10 @@ package enum HostMessage: Equatable {
     case repository(volume: String, keyID: String)
     /// A `SiteExchange.Message`, which `bytes` answers with another.
     case sites([UInt8])
+    /// Asks for an archive of project files, which comes as `bytes`.
+    case projectFiles(digest: String)
+    /// Offers such an archive for these workloads. After `more` it follows as `bytes`; `done` says that the host has it.
+    case offerFiles(digest: String, workloads: [String])
     /// A `HostQuery`. Its answers come as `bytes`, until `done`.
     case query([UInt8])
 
@@ -96,6 +100,8 @@ package enum HostMessage: Equatable {
             case .key(let volume): [.unsigned(62), .text(volume)]
             case .repository(let volume, let id): [.unsigned(63), .text(volume), .text(id)]
             case .sites(let bytes): [.unsigned(125), .bytes(bytes)]
+            case .projectFiles(let digest): [.unsigned(140), .text(digest)]
+            case .offerFiles(let digest, let workloads): [.unsigned(141), .text(digest), .texts(workloads)]
             case .query(let bytes): [.unsigned(90), .bytes(bytes)]
             case .done: [.unsigned(20)]
             case .more: [.unsigned(21)]
@@ -136,6 +142,8 @@ package enum HostMessage: Equatable {
         case 62: self = try .key(volume: fields.text(0))
         case 63: self = try .repository(volume: fields.text(0), keyID: fields.text(1))
         case 125: self = try .sites(fields.bytes(0))
+        case 140: self = try .projectFiles(digest: fields.text(0))
+        case 141: self = try .offerFiles(digest: fields.text(0), workloads: fields.texts(1))
         case 90: self = try .query(fields.bytes(0))
         case 20: self = .done
         case 21: self = fields.isTrue(0) ? .morePages : .more

@@ -66,6 +66,8 @@ extension AppliedWorkload {
         spec.placement = configuration.placement
         spec.schedule = configuration.schedule
         spec.checks = configuration.programs.compactMap { ProgramChecks($0) }
+        spec.job.isDeclared =
+            configuration.restart == .never && !configuration.isServer(configuration.placement)
         spec.keepsLog = configuration.log == nil
         self.init(spec: spec, configuration: configuration, generatedVolumes: [])
     }
@@ -95,6 +97,7 @@ extension AppliedWorkload {
         launch.environment = spec.environment
         launch.preparation = spec.preparation
         launch.files = spec.files
+        launch.environment += spec.projectDirectories.map(\.digest)
         return launch.version(turn: spec.schedule.isSet ? 1 : 0)
     }
 }

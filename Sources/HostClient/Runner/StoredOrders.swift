@@ -64,8 +64,11 @@ package enum StoredOrders {
 extension WorkloadSpec {
     /// The spec that the first instance on this host follows; nil where there is none.
     package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        let path = paths.managedDirectory(workload) + "/wish"
-        guard let bytes = try? FileContent.read(path, atMost: Limits.runnerFrameBytesMaximum),
+        kept(in: paths.managedDirectory(workload))
+    }
+
+    package static func kept(in directory: String) -> WorkloadSpec? {
+        guard let bytes = try? FileContent.read(directory + "/wish", atMost: Limits.runnerFrameBytesMaximum),
             let spec = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0)
         else { return nil }
         return try? WorkloadSpec(canonical: spec)

@@ -133,6 +133,10 @@ extension ForecastReport.Row {
             kind = "no-majority"
             text = "is stopped, since its home then has too few voters"
             fix = "bring the silent hosts back, or declare them off"
+        case .endsRun:
+            kind = "not-repeated"
+            text = "its run breaks off, and no other host begins it again before mesh restart"
+            fix = "write restart: on-failure, if it may run twice"
         case .needs(let other):
             kind = "needs"
             text = "lacks \(other), which is down then"
@@ -140,7 +144,7 @@ extension ForecastReport.Row {
         if line.needsRegistry {
             state = .note
             text += ", if a registry has its image"
-            fix = "no other host has that: mesh image pull, or import, on one"
+            fix = "no other host has that for the next one's processor: mesh image pull, or import, on one"
         }
         if line.unmet != nil { describeShortfall(view) }
     }

@@ -84,27 +84,39 @@ struct ImagePreparation {
         let ordered = Directories.environment(MeshPaths.orderedImageName).flatMap {
             ImageDigests(parsing: $0)[name]
         }
-        if let ordered, let found = held(name, pinned: ordered) { return found }
-        if let found = held(name) {
-            guard let ordered, ordered != found.0.digest, !isDry else { return found }
-            // Another image of that name is meant, which other hosts may have, though they may be slow to answer.
-            for attempt in 0..<ImagePreparation.orderedAttempts {
-                if attempt > 0 { sleep(1) }
-                guard try pull(name) == .exited(code: 0), let other = held(name) else { continue }
-                close(found.lock)
-                return other
-            }
-            StandardStreams.printError(
-                "no host gives \(name.familiar) (\(ordered)): this host's own one of that name runs instead")
-            return found
-        }
+        if let found = held(name, ordered: ordered) ?? (isDry ? held(name) : nil) { return found }
         guard !isDry else {
             throw LaunchFailure(
                 "the image \(name.familiar) isn't here", fix: "mesh image pull \(name.familiar)")
         }
-        let status = try pull(name)
-        if status == .exited(code: 0), let found = held(name) { return found }
-        throw LaunchFailure("the image \(name.familiar) can't be pulled", fix: "the reason stands above")
+        // Other hosts may be slow to answer, which is no reason to fall back on another image of that name.
+        let hasOther: Bool = Directories.exists(paths.imageFile(name))
+        for attempt in 0..<(hasOther && ordered != nil ? ImagePreparation.orderedAttempts : 1) {
+            if attempt > 0 { sleep(1) }
+            guard try pull(name) == .exited(code: 0) else { continue }
+            if let found = held(name, ordered: ordered) { return found }
+            break
+        }
+        guard let ordered, let other = held(name) else {
+            throw LaunchFailure("the image \(name.familiar) can't be pulled", fix: "the reason stands above")
+        }
+        guard Directories.environment(MeshPaths.exactImageName) == nil else {
+            throw LaunchFailure(
+                "no host gives \(name.familiar) (\(ordered)), and this host has another image of that name",
+                fix: "bring back a host that has it, or apply its file here, which takes this host's image")
+        }
+        StandardStreams.printError(
+            "no host gives \(name.familiar) (\(ordered)): this host's own one of that name runs instead")
+        return other
+    }
+
+    /// The image that an order names; without an order, that of the name.
+    private func held(_ name: ImageName, ordered: String?) -> (StoredImage, lock: Int32)? {
+        if let ordered, let pinned = held(name, pinned: ordered) { return pinned }
+        guard let found = held(name) else { return nil }
+        if found.0.digest == ordered ?? found.0.digest { return found }
+        close(found.lock)
+        return nil
     }
 
     private static let orderedAttempts = 3
@@ -210,7 +222,7 @@ struct ImagePreparation {
                     : .kept(SharedMemory.place(volume.sharing, in: paths.instanceDirectory(instance)))
             case .path(let path):
                 if let mount = redirection(at: volume.target), mount.path != nil {
-                    source = try bind(mount)
+                    source = if let files = mount.files { try projectFiles(files) } else { try bind(mount) }
                 } else {
                     source = .host(try hostPath(path))
                 }
@@ -240,7 +252,7 @@ struct ImagePreparation {
     /// The runner names the volumes that stand for binds, and for the volumes of images.
     private func redirection(at target: String) -> Mount? {
         Directories.environment([Mount].variableName).flatMap([Mount].init(variable:))?.first {
-            $0.isRedirected && $0.program == part?.name ?? "" && $0.target == target
+            $0.program == part?.name ?? "" && $0.target == target
         }
     }
 
@@ -257,6 +269,17 @@ struct ImagePreparation {
                 changes.volume(at: target))
         }
         return try named(mount.volume)
+    }
+
+    /// The runner leaves the path out on all hosts but the applying one.
+    private func projectFiles(_ files: ProjectDirectory) throws(LaunchFailure) -> MountedVolume.Source {
+        guard files.path.isEmpty else { return .host(try hostPath(files.path)) }
+        guard Directories.exists(paths.projectTree(files.digest)) else {
+            throw LaunchFailure(
+                "the files of ./\(files.relativePath) haven't come to this host",
+                fix: "see mesh hosts, or apply them again")
+        }
+        return .kept(paths.projectTree(files.digest))
     }
 
     private func bind(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {

@@ -69,13 +69,13 @@ struct Apply: Command {
         try applied.alerts?.refuse(options.directories.value, isDryRun: diff)
         try OwnedNames.refuse(
             AppliedPlacement.complete(applied.workloads, on: host), options.directories.value, isDryRun: diff)
-        try prepare(&applied)
+        let invitation: CommandOutput? = try prepare(&applied)
         try applied.assignRoles(paths)
         applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
-        let workloads = try AppliedSites.complete(
+        var workloads = try AppliedSites.complete(
             AppliedPlacement.complete(applied.workloads, on: host), options.directories.value)
-        let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
+        let keepingNotes: [String] = diff ? [] : keepSources(of: applied, &workloads)
         let deployment = try Deployment(
             workloads, options.directories.value, mounts: applied.mounts,
             departed: applied.compose?.departed(in: paths) ?? [],
@@ -96,7 +96,8 @@ struct Apply: Command {
         var answer = outcomes.answer(json: options.json)
         answer.warning =
             (invitation?.warning ?? "") + Apply.notes(applied)
-            + (deployment.notes + linking + alertNotes).map { Table.visible($0) + "\n" }.joined()
+            + (deployment.notes + linking + alertNotes + keepingNotes).map { Table.visible($0) + "\n" }
+            .joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
             + HostLimits.notes(on: workloads.map(\.configuration))
             + TakeoverReport.notes(on: workloads.map(\.spec), paths)
@@ -112,17 +113,34 @@ struct Apply: Command {
     }
 
     /// Brings the images, and writes the project's files once nothing can refuse it any more.
-    private func prepare(_ applied: inout AppliedFiles) throws {
+    ///
+    /// - Returns: the invitation, where one is asked for.
+    private func prepare(_ applied: inout AppliedFiles) throws -> CommandOutput? {
         let paths: MeshPaths = options.directories.paths
         try applied.manifests?.prepare(in: paths, isDryRun: true)
         let needs = ComposeNeeds(paths: paths, isFresh: pull, rebuilds: build)
         let asRead: [AppliedWorkload] = applied.workloads
         if !diff { try needs.bringImages(asRead) }
         try applied.takeImages(in: paths, pulls: !diff, isFresh: pull)
-        guard !diff else { return }
+        guard !diff else { return nil }
         try rehearse(applied)
+        let invitation: CommandOutput? = try guests == 0 ? nil : Apply.invite(guests, options)
         try needs.writeFiles(asRead)
         try applied.manifests?.prepare(in: paths, isDryRun: false)
+        return invitation
+    }
+
+    /// Keeps the files for `mesh config export`, and the way to the registries for `update:`.
+    ///
+    /// - Returns: warnings.
+    private func keepSources(of applied: AppliedFiles, _ workloads: inout [AppliedWorkload]) -> [String] {
+        let paths: MeshPaths = options.directories.paths
+        let sources: [AppliedSources] = AppliedSources.all(
+            of: workloads, compose: applied.compose, manifests: applied.manifests,
+            projectName: compose.projectName,
+            options: host.map { ["--on", $0] } ?? [])
+        return sources.compactMap { $0.keep(for: &workloads, paths) }
+            + AppliedImages.prepareUpdates(of: workloads, in: paths)
     }
 
     /// Scripts read the lines about workloads, so they get only a note, and only about data at risk.

@@ -34,6 +34,7 @@ struct Check: Command {
         findings += SealChecks.findings(paths)
         findings += InstanceChecks.findings(paths)
         findings += VolumeChecks.findings(paths)
+        findings += ProjectChecks.findings(paths)
         findings += FrozenOrders.findings(paths)
         findings += IgnoredSettings.findings(paths)
         findings += ReservedNamespace.findings(paths)

@@ -87,14 +87,16 @@ struct Eject: Command {
             && ComposeDirectory.project(in: file.plan.project.directory) == file.source
         var words = isFound && !named.isEmpty ? ["--project-directory", file.plan.project.directory] : []
         if !isFound { words += named.flatMap { ["-f", $0] } }
-        if compose.projectName != nil { words += ["-p", file.plan.project.dockerName] }
+        if file.isExport, compose.envFile.isEmpty {
+            let names: [String] = [".env", FileArchive.exportedVariablesName].map {
+                "\(file.plan.project.directory)/\($0)"
+            }
+            words += names.filter { FileStatus($0) != nil }.flatMap { ["--env-file", $0] }
+        }
+        if compose.projectName != nil || file.isExport { words += ["-p", file.plan.project.dockerName] }
         words +=
             compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
-        let quoted = words.map { word in
-            word.allSatisfy { $0.isLetter || $0.isNumber || "/._-".contains($0) }
-                ? word : "'\(word.replacing("'", with: "'\\''"))'"
-        }
-        return ([docker, "compose"] + quoted + ["up", "-d"]).joined(separator: " ")
+        return ([docker, "compose"] + words.map(ShellWord.quoted) + ["up", "-d"]).joined(separator: " ")
     }
 }
 

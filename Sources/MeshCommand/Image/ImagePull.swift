@@ -34,6 +34,8 @@ struct ImagePull: Command {
             source.timeout = timeout
             do throws(CommandError) {
                 let image = try store.bringFromAnywhere(source, as: name, login: login)
+                var access = RegistryAccess(store.paths)
+                if let login, access.isFollowed(name) { try access.keep(login, for: name) }
                 outcomes.add(image, "is here, \(Amount.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.full, error) }
         }

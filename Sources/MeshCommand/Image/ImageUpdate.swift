@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The tag's image is fetched by its digest alone. A new order pins it, with the former order as its fallback, as `mesh apply`
+//   A request by HEAD tells whether the tag has moved. Its image is fetched by its digest alone. A new order pins it, with the former order as its fallback, as `mesh apply`
 //   would send them. The name goes to the new image only once that has proved itself, so other workloads never get one that failed.
 
 import ArgumentParser
@@ -57,6 +57,7 @@ struct ImageUpdate: Command {
             }
         }
         try store.clean()
+        RegistryAccess(runner.paths).sweep()
         return outcomes.answer(json: options.json)
     }
 }
@@ -119,10 +120,18 @@ private struct UpdateRound {
             let result =
                 newest[image]
                 ?? Result { () throws(CommandError) in
-                    try store.bring(ImageSource(of: image), as: image, takesName: false)
+                    if case .digest(let index) = TagProbe.ask(for: image, paths),
+                        let known = store.image(image, index: index)
+                    {
+                        return known
+                    }
+                    return try store.bring(ImageSource(of: image), as: image, takesName: false)
                 }
             newest[image] = result
             _ = try result.get()
+            // A person's login has just worked.
+            var access = RegistryAccess(paths)
+            if !isOnce, access.isFollowed(image) { try access.keep(for: image) }
         }
     }
 
@@ -130,7 +139,8 @@ private struct UpdateRound {
         var (spec, digests) = (old, old.images)
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
-            digests[name] = image.digest
+            (digests[name], spec.imageOrigins[name.full]) = ImageStore(paths: paths).order(
+                of: image, named: name, after: old)
             if old.healthOfImage != nil, name.familiar == old.typed?.image.name {
                 spec.health = image.healthCheck
             }

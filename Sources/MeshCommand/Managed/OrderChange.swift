@@ -4,8 +4,10 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Images
 import Placement
 import Primitives
+import Volumes
 import Workloads
 
 enum OrderChange {
@@ -94,7 +96,11 @@ enum OrderChange {
         guard !isEnd else {
             try hosts.waitUntilEnded(sent + sent.map(\.portRelay))
             try GatewayWait(hosts: hosts).untilClosed(sent)
-            if self == .remove { GrantedFiles.removeSecrets(of: specs, in: hosts.runner.paths) }
+            if self == .remove {
+                GrantedFiles.removeSecrets(of: specs, in: hosts.runner.paths)
+                ProjectStore(hosts.runner.paths).sweep(after: specs)
+                RegistryAccess(hosts.runner.paths).sweep()
+            }
             for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
             return
         }

@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Inspection
 import Placement
+import Volumes
 import Workloads
 
 struct Ps: Command {
@@ -24,7 +25,10 @@ struct Ps: Command {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> CommandOutput {
-        try report().failing(by: HostMembership.problem(options.directories.paths))
+        var answer: CommandOutput = try report().failing(
+            by: HostMembership.problem(options.directories.paths))
+        if !options.json { answer.warning += ProjectChecks.notes(options.directories.paths) }
+        return answer
     }
 
     private func report() throws -> CommandOutput {

@@ -92,13 +92,20 @@ struct Drain: Command {
             where monotonicMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
                 StandardError.write("mesh: \(Table.visible(wait))\n")
             }
+            let once = Set(
+                try HostDuty.hostStatus(of: host, hosts).assignments.filter { $0.value.signs.contains(.once) }
+                    .keys.map(\.workload))
             let stuck = left.filter { name in
-                waits(name).contains(where: \.isPermanent)
+                once.contains(name) || waits(name).contains(where: \.isPermanent)
                     || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
             }
             guard stuck.count == left.count, hosts.scope == .host || monotonicMilliseconds() - begin > 5_000
             else { return nil }
             let reasons = stuck.map { name in
+                guard !once.contains(name) else {
+                    return
+                        "\(name) stays on \(host) until its run is over; mesh restart \(name) begins it again on another host"
+                }
                 let says =
                     waits(name).map(\.wording)
                     + view.answers(to: name).filter { $0.host != host }.map { "\($0.host) \($0.wording)" }

@@ -31,6 +31,7 @@ package struct SpecDifference: Hashable, Sendable {
         if spec.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
             fixed.append("its files")
         }
+        if spec.hasOtherDirectories(than: old) { fixed.append("its project files") }
         if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }
@@ -40,6 +41,9 @@ package struct SpecDifference: Hashable, Sendable {
         }
         if old.labels != spec.labels { names.append("labels") }
         if old.ignoredSettings != spec.ignoredSettings { names.append("its warnings") }
+        if old.job != spec.job, old.job.hasLimits || spec.job.hasLimits {
+            names.append("its retries and deadlines")
+        }
         if old.stopTimeout != spec.stopTimeout { names.append("its stop timeout") }
         if old.health != spec.health, !names.contains("health") { names.append("health") }
     }
@@ -63,6 +67,14 @@ extension WorkloadSpec {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
             return target.namespace == workload.namespace
+        }
+    }
+
+    /// A directory that only begins to travel is the same for the instances that have it.
+    fileprivate func hasOtherDirectories(than former: WorkloadSpec) -> Bool {
+        mounts.contains { mount in
+            guard let files = mount.files, let before = former.mount(like: mount)?.files else { return false }
+            return files.digest != before.digest
         }
     }
 

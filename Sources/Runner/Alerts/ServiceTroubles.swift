@@ -47,7 +47,8 @@ struct ServiceTroubles {
         let isClean = end.isClean && entry.endsUnhealthy == nil
         let restart = entry.spec.restart
         let startsAgain =
-            restart == .always && !entry.spec.schedule.isSet || restart == .onFailure && !isClean
+            restart == .always && !entry.spec.schedule.isSet
+            || restart == .onFailure && !isClean && entry.mayRetry(after: end, at: now)
         guard startsAgain || !isClean && end != .unseen else { return }
         var ran = MonotonicTime.Duration.seconds(0)
         if case .running(_, let since) = entry.phase { ran = now - since }

@@ -93,9 +93,11 @@ struct VolumeUses {
     /// A value that changes when a volume has come or gone, or was filled again.
     static func stamp(_ paths: MeshPaths) -> [Int] {
         let directory = paths.volumesDirectory
-        return FileBytes.names(in: directory).flatMap { space -> [Int] in
+        let watched: [String] =
+            FileBytes.names(in: directory).map { "\(directory)/\($0)" } + [paths.projectsDirectory]
+        return watched.flatMap { path -> [Int] in
             var status = stat()
-            guard lstat("\(directory)/\(space)", &status) == 0 else { return [] }
+            guard lstat(path, &status) == 0 else { return [] }
             return [Int(status.st_mtim.tv_sec), Int(status.st_mtim.tv_nsec)]
         }
     }

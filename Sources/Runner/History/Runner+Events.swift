@@ -42,7 +42,7 @@ extension Runner {
         recordRefusedCalls()
         let reason = entry.phase.process.flatMap { history.reasons.removeValue(forKey: $0) }
         var details = end.details
-        if entry.phase.isEnding, entry.endsUnhealthy == nil {
+        if entry.phase.isEnding, entry.endsUnhealthy == nil, end != .expired {
             guard !slot.workload.isMeshOwn else { return }
             details["reason"] = "asked"
             let why =
@@ -151,7 +151,8 @@ extension ProcessEnd {
 
     fileprivate var sentence: String {
         switch self {
-        case .exited, .killed: "ended with \(summary)"
+        case .expired: "was ended at its deadline"
+        case .exited, .killed, .lost: "ended with \(summary)"
         case .unseen: "ended for an unknown reason, since another runner had started it"
         case .notStarted: "couldn't be started"
         case .unhealthy: "ended as unhealthy"
@@ -163,7 +164,8 @@ extension ProcessEnd {
         switch self {
         case .exited(let code, _): ["reason": code == 0 ? "done" : "error", "exit_code": "\(code)"]
         case .killed(let signal): ["reason": "signal", "signal": "\(signal)"]
-        case .unseen: ["reason": "unknown"]
+        case .unseen, .lost: ["reason": "unknown"]
+        case .expired: ["reason": "deadline"]
         case .notStarted: ["reason": "not-started"]
         case .unhealthy: ["reason": "unhealthy"]
         case .exceeded: ["reason": "memory"]

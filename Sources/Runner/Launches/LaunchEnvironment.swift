@@ -3,6 +3,7 @@
 
 import CLinuxShims
 import Glibc
+import Workloads
 
 enum LaunchEnvironment {
     private static let kept = [
@@ -31,5 +32,27 @@ enum LaunchEnvironment {
             "SHELL=\(String(cString: entry.pointee.pw_shell))",
         ].filter { known in !variables.contains { $0.hasPrefix(known.prefix { $0 != "=" } + "=") } }
             + variables
+    }
+}
+
+extension Runner {
+    /// The variables that tell a launch the parts of its order that the config lacks.
+    func launchVariables(of entry: InstanceSupervisor.Kept) -> [String] {
+        let spec: WorkloadSpec = entry.spec
+        var mounts: [Mount] = spec.mounts
+        for index in mounts.indices where mounts[index].files.flatMap({ placing?.hasLive($0) }) != true {
+            mounts[index].files?.path = ""
+        }
+        var variables: [String] = [mounts.variable].compactMap { $0 }
+        guard entry.placement.scope == .domain, case let names = spec.imageNames, !names.isEmpty else {
+            return variables
+        }
+        if names.allSatisfy({ spec.imageOrigins[$0.full] != nil }) {
+            variables.append("\(MeshPaths.exactImageName)=1")
+        }
+        if spec.placement.count == .eachHost, let host = placing?.host {
+            variables.append("\(MeshPaths.instanceHostName)=\(host)")
+        }
+        return variables
     }
 }

@@ -44,7 +44,7 @@ extension Runner {
         // A program of the host may need exclusive use of any file there, which only its config can rule out.
         if old.imageNames.isEmpty || !old.programs.isEmpty { return new.placement.budget?.spared(of: 1) == 0 }
         // With the same image the next start takes over the files that this one has changed.
-        let next = Set(new.imageNames.compactMap { new.images[$0] })
+        let next = Set(new.imageNames.compactMap { new.storedImage($0, paths)?.digest ?? new.images[$0] })
         return old.imageNames.allSatisfy { name in
             old.storedImage(name, paths).map { !next.contains($0.digest) } ?? false
         }

@@ -24,7 +24,9 @@ extension Runner {
                 entry.isRunning && entry.placement.scope == .domain
                     && entry.spec.launchVersion != spec?.launchVersion
             }
-            let isMissing = isReplacing && spec.map { !missingImages(of: $0).isEmpty } == true
+            let isMissing =
+                isReplacing
+                && spec.map { $0.obstacleOfPlatform == nil && !missingImages(of: $0).isEmpty } == true
             guard isMissing != placing.facts.unprepared.contains(name) else { continue }
             if isMissing {
                 placing.facts.unprepared.insert(name)
@@ -79,10 +81,26 @@ extension Runner {
 extension WorkloadSpec {
     /// The image that the spec was applied with; nil where this host doesn't have that.
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
-        let digest = images[name]
-        return ([paths.imageFile(name)] + (digest.map { [paths.imageFile(name, pinned: $0)] } ?? [])).lazy
-            .compactMap { FileBytes.read($0, limit: Limits.runnerFrameBytesMaximum, followsLink: false) }
-            .compactMap { try? StoredImage(canonical: $0) }.first { digest == nil || $0.digest == digest }
+        func read(_ path: String) -> StoredImage? {
+            FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {
+                try? StoredImage(canonical: $0)
+            }
+        }
+        let named: StoredImage? = read(paths.imageFile(name))
+        guard let digest = images[name], named?.digest != digest else { return named }
+        return read(paths.imageFile(name, pinned: digest))
+    }
+
+    /// Why this host's processor can run no image of the ordered version.
+    var obstacleOfPlatform: String? {
+        let own: String = ImageProcessor.own
+        for (name, origin) in imageOrigins.sorted(by: { $0.key < $1.key })
+        where !origin.hasOtherImage(for: own) && !ImageProcessor.runs(origin.architecture) {
+            let others: [String] = origin.platforms.isEmpty ? [origin.architecture] : origin.platforms
+            let title: String = (try? ImageName(parsing: name))?.familiar ?? name
+            return "its processor is \(own), and \(title) is for \(others.joined(separator: ", "))"
+        }
+        return nil
     }
 
     /// Whether it writes to a volume that stays on this host: a named one, a directory of the host, or one that its image declares.

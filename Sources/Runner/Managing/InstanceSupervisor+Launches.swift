@@ -43,6 +43,11 @@ extension InstanceSupervisor {
     ) -> MonotonicTime? {
         let health = entry.standing?.state
         var signs: InstanceFlags = health == .unhealthy ? .unhealthy : []
+        if entry.spec.runsAtMostOnce, entry.placement.scope == .domain,
+            entry.spec.placement.count != .eachHost
+        {
+            signs.insert(.once)
+        }
         defer { launch.signs = signs }
         guard let begun else {
             // Nothing tells the runner of a program's start.
@@ -67,7 +72,12 @@ extension InstanceSupervisor {
         let text = entry.lastEnd?.text ?? ""
         guard !startsAgain else {
             launch.signs = entry.failures > 0 ? .ended : []
-            if entry.failures >= Limits.failuresBeforeMove { launch.standing = .failing(text) }
+            // A job with counted tries has them here, since another host would fail in the same way.
+            if entry.failures >= Limits.failuresBeforeMove,
+                entry.spec.job.retries == nil || entry.lastEnd?.isOfProgram != true
+            {
+                launch.standing = .failing(text)
+            }
             return
         }
         let isClean = entry.lastEnd?.isClean ?? true

@@ -68,7 +68,7 @@ package struct InstanceSupervisor: Sendable {
         /// False once somebody has stopped it.
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
-        package fileprivate(set) var lastEnd: ProcessEnd?
+        package internal(set) var lastEnd: ProcessEnd?
         /// The checks of the running process.
         package fileprivate(set) var watches: [Question: HealthWatch] = [:]
         package fileprivate(set) var isForgotten = false
@@ -78,6 +78,7 @@ package struct InstanceSupervisor: Sendable {
         var endsUnhealthy: String?
         /// Ends in a row that nobody asked for.
         package internal(set) var failures = 0
+        var run = Run()
         var starts: UInt64 = 0
         var changedAt: MonotonicTime
     }
@@ -117,6 +118,7 @@ package struct InstanceSupervisor: Sendable {
         entry.placement = placement
         entry.isWanted = true
         entry.isForgotten = false
+        entry.run.followsDomain = true
         guard goesOn else { return change(entry, at: now) }
         kept[slot] = entry
         return []
@@ -159,6 +161,8 @@ package struct InstanceSupervisor: Sendable {
             slot: slot, spec: spec, placement: placement, isWanted: isWanted, phase: phase,
             lastEnd: process == nil ? end : nil, watches: process == nil ? [:] : spec.watches(at: now),
             starts: process == nil ? 0 : 1, changedAt: min(since ?? now, now))
+        kept[slot]?.run.followsDomain = process == nil && end == nil
+        if process != nil { kept[slot]?.noteTry(at: min(since ?? now, now)) }
         return isWanted || process == nil ? [] : stop(slot, at: now)
     }
 
@@ -172,6 +176,7 @@ package struct InstanceSupervisor: Sendable {
         guard var entry = kept[name], !entry.isExtra else { return [] }
         entry.isWanted = true
         entry.runsAgain = entry.spec.schedule.isSet
+        entry.run.followsDomain = false
         return change(entry, at: now)
     }
 
@@ -191,6 +196,7 @@ package struct InstanceSupervisor: Sendable {
         }
         defer { kept[name] = entry }
         entry.failures = 0
+        entry.run.reset()
         switch entry.phase {
         case .idle:
             entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
@@ -218,6 +224,8 @@ package struct InstanceSupervisor: Sendable {
         entry.phase = .running(process: process, since: now)
         entry.watches = entry.spec.watches(at: now)
         entry.starts += 1
+        entry.run.followsDomain = false
+        entry.noteTry(at: now)
         entry.runsAgain = false
         entry.changedAt = now
         kept[name] = entry
@@ -226,6 +234,7 @@ package struct InstanceSupervisor: Sendable {
     /// A launch has ended, or couldn't be started.
     package mutating func ended(_ name: Slot, _ end: ProcessEnd, at now: MonotonicTime) -> [Order] {
         guard var entry = kept[name] else { return [] }
+        entry.run.isLate = false
         let wasUnhealthy = entry.endsUnhealthy
         entry.lastEnd = wasUnhealthy.map { .unhealthy($0) } ?? end
         entry.endsUnhealthy = nil
@@ -239,12 +248,13 @@ package struct InstanceSupervisor: Sendable {
         case .ending(_, let since, _) where wasUnhealthy != nil && entry.isWanted:
             entry.failures = now - since >= Limits.restartPauseMaximum ? 1 : entry.failures + 1
             entry.phase = .idle(due: entry.nextStart(after: .unhealthy(""), at: now))
-        case .ending:
+        case .ending where end != .expired:
             entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
+            entry.run.reset()
         case .running(_, let since) where now - since >= Limits.restartPauseMaximum:
             entry.failures = 1
             entry.phase = .idle(due: entry.nextStart(after: end, at: now))
-        case .running, .idle:
+        case .running, .idle, .ending:
             entry.failures += 1
             entry.phase = .idle(due: entry.nextStart(after: end, at: now))
         }
@@ -287,7 +297,7 @@ package struct InstanceSupervisor: Sendable {
 
     /// The orders that are due. After an order to start, the caller must call `started` or `ended` before asking again.
     package mutating func orders(at now: MonotonicTime) -> [Order] {
-        var orders: [Order] = []
+        var orders: [Order] = endLateRuns(at: now)
         for name in kept.keys.sorted() {
             switch kept[name]?.phase {
             case .idle(let due?)? where due <= now && mayStart(name): orders.append(.start(name))
@@ -319,7 +329,7 @@ package struct InstanceSupervisor: Sendable {
 
     /// When `orders` is next due.
     package var next: MonotonicTime? {
-        kept.values.reduce(nil) { next, entry in
+        kept.values.reduce(kept.values.compactMap(\.deadline).min()) { next, entry in
             switch entry.phase {
             case .idle(let due): mayStart(entry.slot) ? .earlier(next, due) : next
             case .ending(_, _, let killAt): .earlier(next, killAt)
@@ -333,16 +343,6 @@ package struct InstanceSupervisor: Sendable {
 
 extension InstanceSupervisor.Kept {
     var isRunning: Bool { if case .running = phase { true } else { false } }
-
-    fileprivate func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {
-        switch spec.restart {
-        case .never: return nil
-        case .always where spec.schedule.isSet: return nil
-        case .onFailure where end.isClean: return nil
-        case .always, .onFailure: break
-        }
-        return now + WorkloadSpec.Restart.pause(after: UInt64(failures))
-    }
 
     /// The instance's state, for display.
     package func report(at now: MonotonicTime) -> ManagedWorkload {

@@ -13,6 +13,10 @@ package enum ProcessEnd: Hashable, Sendable {
     case unhealthy(String)
     /// The kernel killed the program because it exceeded its limit.
     case exceeded(String)
+    /// The runner ended a job at its deadline.
+    case expired
+    /// A job had begun on this host, which hasn't reported its end.
+    case lost(host: String)
 
     /// - Parameter waitStatus: of wait(2), whose macros can't be seen from Swift.
     package init(waitStatus: Int32, said: String) {
@@ -30,7 +34,7 @@ package enum ProcessEnd: Hashable, Sendable {
     var isOfProgram: Bool {
         switch self {
         case .exited(let code, _): !(125...127).contains(code)
-        case .killed, .unhealthy, .exceeded: true
+        case .killed, .unhealthy, .exceeded, .expired, .lost: true
         case .unseen, .notStarted: false
         }
     }
@@ -40,7 +44,7 @@ package enum ProcessEnd: Hashable, Sendable {
         switch self {
         case .exited(let code, _): code == 0
         case .killed(let signal): [1, 2, 13, 15].contains(signal)
-        case .unseen, .notStarted, .unhealthy, .exceeded: false
+        case .unseen, .notStarted, .unhealthy, .exceeded, .expired, .lost: false
         }
     }
 
@@ -52,6 +56,8 @@ package enum ProcessEnd: Hashable, Sendable {
         case .notStarted(let why): "not started: \(why)"
         case .unhealthy(let why): "ended as unhealthy: \(why)"
         case .exceeded(let what): what
+        case .expired: "its deadline"
+        case .lost(let host): "an unknown result on \(host); mesh restart runs it again"
         }
     }
 

@@ -40,10 +40,23 @@ package struct Timetable: Sendable {
     /// The earliest next time of all workloads.
     package var next: WallTime? { entries.values.compactMap(\.next).min() }
 
+    /// The times up to this one were followed by another host.
+    package mutating func skip(
+        _ name: WorkloadName, until time: WallTime, at now: WallTime, _ offset: Schedule.ZoneOffset
+    ) {
+        guard let entry = entries[name], entry.last < time, time <= now + Timetable.timeout else { return }
+        entries[name]?.last = time
+        entries[name]?.next = entry.schedule.next(after: time, offset)
+    }
+
     /// The workloads that have become due since the last call.
-    package mutating func due(at now: WallTime, _ offset: Schedule.ZoneOffset) -> [WorkloadName] {
+    ///
+    /// - Parameter waiting: workloads that stay due for a later call.
+    package mutating func due(
+        at now: WallTime, but waiting: Set<WorkloadName> = [], _ offset: Schedule.ZoneOffset
+    ) -> [WorkloadName] {
         var due: [WorkloadName] = []
-        for (name, entry) in entries {
+        for (name, entry) in entries where !waiting.contains(name) {
             let isBack = entry.last > now + Timetable.timeout
             guard isBack || entry.next.map({ $0 <= now }) == true else { continue }
             if !isBack, entry.schedule.isDue(since: entry.last, at: now, offset) { due.append(name) }
@@ -80,6 +93,7 @@ extension InstanceSupervisor {
             switch (entry.phase, entry.spec.schedule.overlap) {
             case (.idle, _):
                 entry.failures = 0
+                entry.run.reset()
                 entry.phase = .idle(due: now)
             case (.running(let process, let since), .replace):
                 entry.runsAgain = true

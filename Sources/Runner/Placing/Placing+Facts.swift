@@ -38,15 +38,22 @@ extension Placing {
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
         noteLineages()
-        facts.details.imagesOf = []
-        for spec in orders.values.compactMap(\.order.spec) {
+        (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
+        let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
+        for spec in specs {
             facts.obstacles[spec.workload] = obstacle(to: spec)
-            if case let names = spec.imageNames, !names.isEmpty,
-                names.allSatisfy({ spec.storedImage($0, paths) != nil })
-            {
+            let names: [ImageName] = spec.imageNames
+            let missing: [ImageName] = names.filter { spec.storedImage($0, paths) == nil }
+            let isForeign = { (name: ImageName) in
+                spec.imageOrigins[name.full]?.hasOtherImage(for: ImageProcessor.own) == true
+            }
+            if missing.contains(where: isForeign) {
+                facts.details.needsRegistry.insert(spec.workload)
+            } else if !names.isEmpty, missing.isEmpty {
                 facts.details.imagesOf.insert(spec.workload)
             }
         }
+        facts.details.filesOf = namespacesWithFiles(specs)
     }
 
     func noteVolumes(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
@@ -73,6 +80,7 @@ extension Placing {
         }
         guard !spec.isOutline else { return "it has no key to its secrets yet" }
         if let obstacle = obstacle(ofUntied: spec) ?? obstacle(ofMounts: spec) ?? obstacle(ofInherited: spec)
+            ?? obstacle(ofProjectFiles: spec) ?? spec.obstacleOfPlatform
         {
             return obstacle
         }

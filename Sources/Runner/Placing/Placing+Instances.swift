@@ -34,7 +34,7 @@ extension ProcessEnd {
         switch self {
         case .exited(let code, _): ProcessEnd.exited(code: code, said: "").text
         case .unhealthy: "ended as unhealthy"
-        case .killed, .unseen, .notStarted, .exceeded: text
+        case .killed, .unseen, .notStarted, .exceeded, .expired, .lost: text
         }
     }
 }

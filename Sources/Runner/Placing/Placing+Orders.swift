@@ -193,7 +193,9 @@ extension Placing {
     private func follow(_ order: PlacementOrder, isNew: Bool) {
         isOutdated = true
         switch order.subject {
-        case .run(let spec, let isStopped, _):
+        case .run(let spec, let isStopped, let turn):
+            if !spec.isOutline { followRun(spec.runID(turn: turn), of: spec.workload) }
+            noteLiveFiles(of: spec)
             let work = work(of: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
             scheduleUpdates(of: spec.workload, by: work.isWanted ? order : nil)
@@ -214,6 +216,7 @@ extension Placing {
             placed.isRemoved = true
             placer.take(placed)
             works[name] = nil
+            followRun(nil, of: name)
             facts.obstacles[name] = nil
             fallbacks[name] = nil
             scheduleUpdates(of: name, by: nil)

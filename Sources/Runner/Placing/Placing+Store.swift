@@ -107,6 +107,7 @@ extension Placing {
                 seals.nextCheckAt = now
             }
             placer.take(status, at: now)
+            runs.ledger.hear(status)
             if status.host == host {
                 // An earlier runner has written it, or another machine of this name.
                 store?.shown = nil

@@ -35,6 +35,7 @@ final class Placing {
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
     lazy var leases = Leases(paths)
+    var runs: DomainRuns
     var updates = ImageUpdates()
     var pressure = PressureWatch()
     let devices = DescribedDevices()
@@ -92,6 +93,7 @@ final class Placing {
         let begun = UInt64(max(0, WallTime.current().milliseconds))
         placer = HostPlacer(host: host, begun: begun)
         files = OrderFiles(paths, scope)
+        runs = DomainRuns(paths, scope)
         trust = TrustOnDisk(paths)
         if scope == .domain {
             store = SharedStore(beat: begun)

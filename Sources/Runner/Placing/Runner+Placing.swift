@@ -22,6 +22,7 @@ extension Runner {
             }
             if dismissal.current == nil { keepGateway(at: now) }
             tendLeases(at: now)
+            tendRuns(at: now)
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
@@ -33,6 +34,8 @@ extension Runner {
                 restartStoreIfAhead(placing, at: now)
             }
             let moment = MonotonicTime.current()
+            // A slot that has just come here may have had its run.
+            if hasActed { tendRuns(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
             supervisor.held.formUnion(slotsWithoutVolumes(at: moment) + slotsWithoutLease(at: now))
             let orders = supervisor.orders(at: moment)

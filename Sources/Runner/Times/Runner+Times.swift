@@ -23,7 +23,10 @@ extension Runner {
     /// Starts the workloads whose time has come.
     func startScheduled() {
         let now = WallTime.current()
-        for name in timetable.due(at: now, TimeZones.offset) {
+        guard timetable.next != nil else { return }
+        let waiting: Set<WorkloadName> = followScheduledRuns(at: now)
+        for name in timetable.due(at: now, but: waiting, TimeZones.offset) {
+            noteScheduledRun(of: name, at: now)
             for entry in supervisor.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
             let (orders, isLeftOut) = supervisor.timeCame(for: name, at: MonotonicTime.current())
             if isLeftOut { log("\(name) still runs, and this time is left out") }
@@ -34,8 +37,10 @@ extension Runner {
     /// When the schedules are checked again. The clock may be set meanwhile.
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && handsOverUntil == nil }
+        // Times that wait for the other hosts' statuses are due already.
+        let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
         return ([timetable] + heard.map(\.updates.timetable)).compactMap(\.next).min()
-            .map { now + min(WallTime.current().duration(until: $0), .seconds(60)) }
+            .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }
     }
 
     func reports() -> [ManagedWorkload] {

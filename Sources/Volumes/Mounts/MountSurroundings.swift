@@ -25,6 +25,7 @@ extension MountRoles.Surroundings {
             let type: mode_t = status.st_mode & S_IFMT
             return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
         }
+        obstacleToTravel = FileArchive.obstacle(in:)
         var resolved: [String: String] = [:]
         resolve = { path in
             let real: String = resolved[path] ?? FilePath.resolved(path)

@@ -4,7 +4,9 @@
 //               /layouts/H    an OCI layout for each image, by its manifest's hash
 //               /trees/H      its files, once for all that run it; H.one where they have one owner; see `TreeLinks`
 //               /names/N      a StoredImage, by the hash of its name
-//               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one
+//               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one;
+//                             or this host's image of the same version, if that has another digest (`ImageOrigin`)
+//               /access       the logins and the proxy for `update:`
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       what is only just being brought here
 //               /changes      what workloads have changed, see `ImageChanges` and `OrphanedChanges`
@@ -26,6 +28,7 @@ extension MeshPaths {
     package var imageNamesDirectory: String { imagesDirectory + "/names" }
     package var pinnedImagesDirectory: String { imagesDirectory + "/pinned" }
     package var imageUpdatesDirectory: String { imagesDirectory + "/updates" }
+    package var registryAccessFile: String { imagesDirectory + "/access" }
     package var comingImagesDirectory: String { imagesDirectory + "/coming" }
     package var imageChangesDirectory: String { imagesDirectory + "/changes" }
 
@@ -68,6 +71,9 @@ extension MeshPaths {
 
     /// The digests of the images that a launch is to run, where its order pins them.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
+
+    /// The variable that forbids a launch any other image of the same name. Orders of earlier releases allow one.
+    package static let exactImageName = "MESH_IMAGE_EXACT"
 
     package var volumesDirectory: String { state + "/volumes" }
     /// On the volumes' own disk, under a name that no namespace has.

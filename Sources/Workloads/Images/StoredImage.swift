@@ -29,6 +29,9 @@ package struct StoredImage: Hashable, Sendable {
     package var arrived: UInt64 = 0
     /// Whether all files belong to the user who fetched the image, since that user has no subordinate ids.
     package var hasOneOwner = false
+    /// See `ImageOrigin`. Both are empty unless this release has pulled the image from a registry.
+    package var index = ""
+    package var platforms: [String] = []
 
     package init(name: String, digest: String) {
         self.name = name
@@ -62,6 +65,9 @@ extension StoredImage {
         static let bytes: UInt64 = 15
         static let arrived: UInt64 = 16
         static let hasOneOwner: UInt64 = 17
+        /// Earlier releases ignore even keys from 64 on.
+        static let index: UInt64 = 64
+        static let platforms: UInt64 = 66
     }
 
     package func encoded() -> [UInt8] {
@@ -82,12 +88,18 @@ extension StoredImage {
         fields.known[Key.bytes] = .unsigned(bytes)
         fields.known[Key.arrived] = .unsigned(arrived)
         fields.known[Key.hasOneOwner] = .bool(hasOneOwner)
+        if !index.isEmpty {
+            fields.known[Key.index] = .text(index)
+            fields.known[Key.platforms] = .texts(platforms)
+        }
         return fields.encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
-        let fields = try VersionedFields(canonical: bytes, of: "image", keys: Key.name...Key.hasOneOwner)
-            .known
+        let fields = try VersionedFields(
+            canonical: bytes, of: "image", keys: Key.name...Key.hasOneOwner,
+            later: [Key.index, Key.platforms]
+        ).known
         do throws(CBORError) {
             self.init(name: try fields.text(Key.name, "name"), digest: try fields.text(Key.digest, "digest"))
             // The digest becomes the name of a directory.
@@ -106,6 +118,11 @@ extension StoredImage {
             self.bytes = try fields.unsigned(Key.bytes, "bytes")
             arrived = try fields.unsigned(Key.arrived, "arrived")
             hasOneOwner = try fields.bool(Key.hasOneOwner, "owner")
+            if fields.has(Key.index) {
+                index = try fields.text(Key.index, "index")
+                platforms = try fields.texts(Key.platforms, "platforms")
+                guard ImageName.isDigest(index) else { throw .unexpected(field: "index") }
+            }
             // A NUL byte would truncate a C string.
             for text in entrypoint + command + environment + volumes + [user, directory]
             where text.utf8.contains(0) { throw .unexpected(field: "text") }

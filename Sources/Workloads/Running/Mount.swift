@@ -21,6 +21,8 @@ package struct Mount: Hashable, Sendable {
         case host
         /// A read-only file, which travels in the order.
         case carried
+        /// A read-only directory of the project, which travels beside the order.
+        case project
     }
 
     package enum Source: Hashable, Sendable {
@@ -57,6 +59,8 @@ package struct Mount: Hashable, Sendable {
     package var subpath = ""
     /// Nil where no directory of a host is to be taken for the data.
     package var origin: Origin?
+    /// The content of a mount with the role `project`, in an order for the domain.
+    package var files: ProjectDirectory?
 
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, program: String = "") {
         self.program = program
@@ -77,6 +81,7 @@ package struct Mount: Hashable, Sendable {
         switch role {
         case .data: !isNamed
         case .local, .pinned, .shared, .scratch: true
+        case .project: files != nil
         case .instance, .host, .carried: false
         }
     }
@@ -98,11 +103,12 @@ extension Mount {
             case .path(let path): .array([.unsigned(1), .text(path)])
             case .image: .array([.unsigned(2)])
             }
-        return .array([
-            .text(program), source, .text(target), .bool(isReadOnly), .text(role.rawValue), .text(volume),
-            .text(subpath),
-            origin.map { .array([.text($0.host), .text($0.path), .bool($0.isOptional)]) } ?? .null,
-        ])
+        return .array(
+            [
+                .text(program), source, .text(target), .bool(isReadOnly), .text(role.rawValue), .text(volume),
+                .text(subpath),
+                origin.map { .array([.text($0.host), .text($0.path), .bool($0.isOptional)]) } ?? .null,
+            ] + (files.map { [$0.item] } ?? []))
     }
 
     package init(_ item: CBOR) throws(CBORError) {
@@ -125,6 +131,7 @@ extension Mount {
         try fields.require(
             subpath.isEmpty || subpath.hasPrefix("/") && !subpath.split(separator: "/").contains(".."),
             "subpath")
+        if let item = fields[8] { files = try ProjectDirectory(item) }
         guard let pair = try? CBORFields(array: fields[7]) else { return }
         origin = try Origin(host: pair.text(0), path: pair.text(1))
         origin?.isOptional = pair.isTrue(2)
@@ -132,12 +139,12 @@ extension Mount {
 }
 
 extension [Mount] {
-    /// The variable that tells `mesh-launch` which volumes stand for binds and for volumes of images.
+    /// The variable that tells `mesh-launch` which volumes or archives stand for binds, and for volumes of images.
     package static let variableName = "MESH_MOUNTS"
 
     /// `NAME=value`; nil where the config says all.
     package var variable: String? {
-        let redirected: [Mount] = filter(\.isRedirected)
+        let redirected: [Mount] = filter { $0.isRedirected || $0.files != nil }
         guard !redirected.isEmpty else { return nil }
         return "\(Self.variableName)=\(CBOR.array(redirected.map(\.item)).encoded().hex)"
     }
@@ -170,9 +177,14 @@ extension WorkloadSpec {
         return Set(volumes.filter { !generated.contains($0) || written.contains($0) }).sorted()
     }
 
-    /// Whether a host needs this path to run the workload. The data of a bind brings its own directory.
+    /// The stated mount at the same place.
+    package func mount(like other: Mount) -> Mount? {
+        mounts.first { $0.program == other.program && $0.target == other.target }
+    }
+
+    /// Whether a host needs this path to run the workload. The data of a bind brings its own directory, and so do project files.
     package func needs(path: String) -> Bool {
-        !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch) }
+        !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
     /// Lets a version that comes back run on the present home. One from before there were roles gets those of the later version,

@@ -25,6 +25,9 @@ extension WorkloadSpec {
         spec.networks = []
         spec.ignoredSettings = []
         spec.mounts = []
+        spec.job = JobSettings()
+        spec.appliedSource = nil
+        spec.imageOrigins = [:]
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

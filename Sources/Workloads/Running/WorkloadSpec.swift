@@ -64,6 +64,12 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var labels: [String] = []
     /// Settings of its file that have no effect, for `mesh check`. They are no part of its version either.
     package var ignoredSettings: [ConfigurationError] = []
+    /// Like the two that follow, it is no part of the version.
+    package var job = JobSettings()
+    /// Nil in specs of earlier releases.
+    package var appliedSource: AppliedSource?
+    /// By the images' full names. Images that an earlier release has pulled have none.
+    package var imageOrigins: [String: ImageOrigin] = [:]
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, directory: String) {
         self.workload = workload
@@ -105,6 +111,9 @@ extension WorkloadSpec {
         static let launchVersion: UInt64 = 86
         static let ignoredSettings: UInt64 = 88
         static let mounts: UInt64 = 90
+        static let job: UInt64 = 92
+        static let appliedSource: UInt64 = 94
+        static let imageOrigins: UInt64 = 96
     }
 
     package func encoded() -> [UInt8] {
@@ -127,6 +136,9 @@ extension WorkloadSpec {
         if placement != PlacementSettings() { fields.known[Key.placement] = placement.item }
         if !volumes.isEmpty { fields.known[Key.volumes] = .texts(volumes) }
         if !mounts.isEmpty { fields.known[Key.mounts] = .array(mounts.map(\.item)) }
+        if job != JobSettings() { fields.known[Key.job] = job.item }
+        fields.known[Key.appliedSource] = appliedSource?.item
+        if !imageOrigins.isEmpty { fields.known[Key.imageOrigins] = .members(imageOrigins, as: \.item) }
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
@@ -151,6 +163,7 @@ extension WorkloadSpec {
                 Key.health, Key.needs, Key.placement, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings, Key.mounts,
+                Key.job, Key.appliedSource, Key.imageOrigins,
             ]
         ).known
         do throws(CBORError) {
@@ -180,6 +193,9 @@ extension WorkloadSpec {
             checks = try fields.optionalArray(Key.checks, "checks").map(ProgramChecks.init)
             if fields.has(Key.volumes) { volumes = try fields.texts(Key.volumes, "volumes") }
             mounts = try fields.optionalArray(Key.mounts, "mounts").map(Mount.init)
+            if let item = fields[Key.job] { job = try JobSettings(item) }
+            if let item = fields[Key.appliedSource] { appliedSource = try AppliedSource(item) }
+            imageOrigins = fields.understoodMembers(Key.imageOrigins) { try? ImageOrigin($0) }
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)

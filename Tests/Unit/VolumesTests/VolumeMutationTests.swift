@@ -114,7 +114,8 @@ import Workloads
             .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]), .morePages, .pages([[1]]),
             .root([1], isDraft: true), .expecting(bytes: 1), .notice("line"),
             .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
-            .accept(volume: "shop/data", .all), .findPaths(["/srv"]),
+            .accept(volume: "shop/data", .all), .findPaths(["/srv"]), .projectFiles(digest: "0"),
+            .offerFiles(digest: "0", workloads: ["shop/web"]),
         ]
         var lineage = Lineage(id: 1, point: VolumePoint(epoch: 2, number: 3, nonce: 4))
         lineage.offer(lineage.point, to: "b")

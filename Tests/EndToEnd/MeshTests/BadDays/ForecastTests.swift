@@ -50,6 +50,7 @@ struct ForecastTests {
             ] {
                 #expect(checked.output.contains(text), "\(text): \(checked.output)")
             }
+            #expect(try await site.outcome(b, ["metrics"]).output.contains(#"mesh_host_up{host="a"} 0"#))
             _ = try await site.outcome(b, ["hosts", "drain", "a", "--off"])
             try await site.inside("copied", "true", from: b)
             #expect(try await site.home(of: "copied", b).name == forecast["p/copied"]?["host"].text)
@@ -57,6 +58,9 @@ struct ForecastTests {
                 try await Task.sleep(for: .seconds(2))
                 return try await site.outcome(b, ["alerts"]).output.contains("p/bare waits")
             }
+            #expect(
+                try await site.outcome(b, ["metrics"]).output.contains(
+                    #"mesh_trouble{kind="waiting",name="p/bare"} 1"#))
         }
     }
 

@@ -8,14 +8,15 @@ struct Registry {
     /// The command prefix that enters the network namespace with the registry's loopback.
     var entry: [String] = []
 
-    func start(password: Bool = false) async throws -> (
+    /// - Parameter twin: the port and the directory that the registries of several hosts share.
+    func start(password: Bool = false, twin: (port: Int, storage: String)? = nil) async throws -> (
         running: Running, name: String
     ) {
         try Skip.unlessInstalled("docker-registry", "skopeo", "umoci")
-        let port = try FreePort.next()
+        let port = try twin?.port ?? Int(FreePort.next())
         var lines = [
             "version: 0.1", "log: {level: error, accesslog: {disabled: true}}",
-            "storage: {filesystem: {rootdirectory: \(mesh.work)/registry}}",
+            "storage: {filesystem: {rootdirectory: \(twin?.storage ?? mesh.work + "/registry")}}",
             "http: {addr: \"127.0.0.1:\(port)\"}",
         ]
         if password {

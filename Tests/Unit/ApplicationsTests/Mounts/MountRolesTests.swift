@@ -44,7 +44,8 @@ struct MountRolesTests {
             ("data:/x", Mount.Role.data), ("data:/x:ro", .data), ("./db:/x", .data),
             ("/etc/pihole:/x", .data),
             ("./app.conf:/x", .data), ("/run/media/u/disk:/x", .data), ("/var/log/app:/x", .data),
-            ("./app.conf:/x:ro", .carried), ("./html:/x:ro", .host), ("/var/log/app:/x:ro", .host),
+            ("./app.conf:/x:ro", .carried), ("./html:/x:ro", .project), ("/srv/html:/x:ro", .host),
+            ("/var/log/app:/x:ro", .host),
             ("/etc:/x", .host),
             ("/dev/dri:/x", .host), ("/srv/pipe:/x", .host), ("/:/x", .host), (".:/x", .local),
             ("/srv/u:/x", .local),
@@ -52,6 +53,21 @@ struct MountRolesTests {
         ])
     func roles(volume: String, role: Mount.Role) throws {
         #expect(try MountRoles([service("db", [volume])], surroundings).mounts[0].map(\.role) == [role])
+    }
+
+    @Test(
+        "a project's directory stays where programs write into it, where it is too large, and beside hosts of earlier releases"
+    )
+    func projectDirectories() throws {
+        #expect(
+            try MountRoles([service("db", [".:/app:ro", "./db:/db"])], surroundings).mounts[0].map(\.role)
+                == [.host, .data])
+        var (large, mixed) = (surroundings, surroundings)
+        large.obstacleToTravel = { _ in "it is large" }
+        mixed.movesAll = false
+        for other in [large, mixed] {
+            #expect(try MountRoles([service("db", ["./html:/x:ro"])], other).mounts[0].map(\.role) == [.host])
+        }
     }
 
     @Test("an image's volume is data of one instance, and each instance's own among several")

@@ -1,0 +1,223 @@
+// Collects the files that one `mesh apply` has read, so that `mesh config export` can write them out on any manager.
+//
+// Theory of operation
+//
+//   Paths are kept relative to the nearest directory above all files, which is mostly the project's own. Files that the project
+//   names by their whole paths lie apart. The variables that came from the shell, and the options that chose files and profiles,
+//   become a further file, which the next `mesh apply` reads in their place.
+
+import AgentLogic
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Volumes
+import Workloads
+
+package struct AppliedSources {
+    package static let outsideDirectory = "outside-the-project"
+
+    private let names: [WorkloadName]
+    private let directory: String
+    private var files: Set<String>
+    private var fixedPaths: Set<String> = []
+    private var variables: [String: String] = [:]
+    private var arguments: [String] = []
+
+    /// The compose project has its own archive, and all other files share one.
+    ///
+    /// - Parameter options: the words of the command that no file can hold.
+    package static func all(
+        of workloads: [AppliedWorkload], compose: AppliedCompose?, manifests: AppliedManifests?,
+        projectName: String?, options: [String]
+    )
+        -> [AppliedSources]
+    {
+        var found: [AppliedSources] = []
+        if let compose {
+            found.append(AppliedSources(compose, workloads.filter { $0.spec.source == compose.source }))
+        }
+        let others: [AppliedWorkload] = workloads.filter { $0.spec.source != compose?.source }
+        let files: [String] = Set(others.map(\.spec.source) + (manifests?.files ?? [])).sorted()
+        if !others.isEmpty {
+            var sources = AppliedSources(
+                others, files: files, directory: commonDirectory(of: files.map(FilePath.directory(of:))))
+            sources.fixedPaths = sources.files.filter { !$0.isWithin(path: sources.directory) }
+            sources.arguments =
+                files.map { relative($0, to: sources.directory) } + (projectName.map { ["-p", $0] } ?? [])
+            found.append(sources)
+        }
+        for index in found.indices { found[index].arguments += options }
+        return found
+    }
+
+    private init(_ workloads: [AppliedWorkload], files: [String], directory: String) {
+        names = workloads.map(\.spec.workload).sorted()
+        self.directory = directory
+        self.files = Set(files + workloads.flatMap(\.readFiles))
+    }
+
+    private init(_ compose: AppliedCompose, _ workloads: [AppliedWorkload]) {
+        let project: ComposeProject = compose.plan.project
+        self.init(workloads, files: Array(compose.inputs.files), directory: project.directory)
+        let texts: [String] = project.root.texts
+        variables = compose.inputs.usedVariables(usesHome: texts.contains { $0.hasPrefix("~") })
+        let home: String = variables["HOME"] ?? "/"
+        fixedPaths = files.union([directory]).filter { path in
+            guard path == directory || !path.isWithin(path: directory), path != "/" else { return false }
+            let spellings: [String] =
+                [path] + (path.isWithin(path: home) ? ["~" + path.dropFirst(home.count)] : [])
+            return texts.contains { text in
+                spellings.contains { text.isWithin(path: $0) || text.hasPrefix($0 + ":") }
+            }
+        }
+        if compose.inputs.usesWorkingDirectory { fixedPaths.remove(directory) }
+        variables[ComposeInputs.exportVariable] = compose.plan.namespace
+        if project.root["name"]?.text != project.name { variables["COMPOSE_PROJECT_NAME"] = project.name }
+        for (name, paths, separator) in compose.inputs.choices where !paths.isEmpty {
+            variables[name] = paths.map { AppliedSources.relative($0, to: project.directory) }.joined(
+                separator: separator)
+        }
+    }
+
+    /// Stores the archive, and names it in the workloads' specs.
+    ///
+    /// - Returns: a warning where it can't be kept, which is no reason to leave a service down.
+    package func keep(for workloads: inout [AppliedWorkload], _ paths: MeshPaths) -> String? {
+        let store = ProjectStore(paths)
+        let standing: AppliedSource? = AppliedSource.latest(
+            of: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
+        ).values.max { $0.time < $1.time }
+        var source: AppliedSource? = standing
+        var warning: String?
+        do throws(CommandError) {
+            guard var archive = try archive() else { return nil }
+            let salt: [UInt8]? = standing.flatMap { store.archive($0.digest)?.source?.salt }
+            archive.source?.salt =
+                if let salt { salt } else { try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) } }
+            let bytes: [UInt8] = archive.encoded()
+            let digest: String = FileArchive.digest(of: bytes)
+            try store.keep(bytes, as: digest)
+            if digest != standing?.digest || AppliedSources.isAway(standing?.host ?? "", paths) {
+                // The later apply has the later time, whatever the hosts' clocks say.
+                let now = WallTime(milliseconds: WallTime.current().milliseconds)
+                source = AppliedSource(
+                    digest: digest, host: ImageHost.ownName(paths) ?? "",
+                    time: max(now, standing.map { $0.time + .milliseconds(1) } ?? now))
+            }
+        } catch {
+            source = nil
+            warning = "warning: mesh config export won't have these files: \(error.what)"
+        }
+        for index in workloads.indices where names.contains(workloads[index].spec.workload) {
+            workloads[index].spec.appliedSource = source
+        }
+        return warning
+    }
+
+    private static func isAway(_ host: String, _ paths: MeshPaths) -> Bool {
+        guard let hosts = try? DomainHosts.running(paths)?.all(), !hosts.isEmpty else { return false }
+        return !hosts.contains { $0.isAlive && $0.hostStatus.host == host }
+    }
+
+    /// Nil where nothing came from a regular file.
+    private func archive() throws(CommandError) -> FileArchive? {
+        let apart: Set<String> = fixedPaths.subtracting([directory])
+        let top: String = AppliedSources.commonDirectory(
+            of: [directory] + files.subtracting(apart).map(FilePath.directory(of:)))
+        func inside(_ path: String) -> String { String(path.dropFirst(top == "/" ? 1 : top.count + 1)) }
+        var entries: [FileArchive.Entry] = []
+        var size: Int = 0
+        for file in files {
+            guard
+                let entry = try FileArchive.Entry(
+                    file: file,
+                    as: apart.contains(file) ? AppliedSources.outsideDirectory + file : inside(file))
+            else { continue }
+            entries.append(entry)
+            size += entry.content.count
+            guard size <= Limits.projectBytesMaximum, entries.count < Limits.projectFilesMaximum else {
+                throw CommandError(
+                    "they are more than \(Limits.projectBytesMaximum >> 20) MiB, or \(Limits.projectFilesMaximum) files",
+                    fix: "")
+            }
+        }
+        guard !entries.isEmpty else { return nil }
+        if !variables.isEmpty {
+            let path: String = inside(MountRoles.whole(FileArchive.exportedVariablesName, in: directory))
+            entries.append(
+                FileArchive.Entry(path: path, kind: .file, mode: 0o600, content: Array(variablesText.utf8)))
+        }
+        var source = FileArchive.Source()
+        source.workloads = names.map(\.description)
+        source.directory = inside(directory)
+        source.arguments = arguments
+        source.fixedPaths = fixedPaths.sorted()
+        return FileArchive(entries, source: source)
+    }
+
+    private var variablesText: String {
+        "# The shell's variables and the options with which this project was applied. mesh reads them before .env.\n"
+            + variables.sorted { $0.key < $1.key }.map { DotEnv.line($0.key, $0.value) }.joined()
+    }
+
+    // MARK: Paths
+
+    private static func commonDirectory(of directories: [String]) -> String {
+        var common: String = directories.first ?? "/"
+        while !directories.allSatisfy({ $0.isWithin(path: common) }), common != "/" {
+            common = FilePath.directory(of: common)
+        }
+        return common
+    }
+
+    private static func relative(_ path: String, to directory: String) -> String {
+        let (parts, base): ([Substring], [Substring]) = (
+            path.split(separator: "/"), directory.split(separator: "/")
+        )
+        let shared: Int = zip(parts, base).prefix { $0 == $1 }.count
+        return (base.dropFirst(shared).map { _ in ".." } + parts.dropFirst(shared)).joined(separator: "/")
+    }
+}
+
+extension AppliedWorkload {
+    /// The single files of the host that it is given: read-only mounts, secrets, configs and certificates.
+    fileprivate var readFiles: [String] {
+        let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
+            guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
+            let path: String = MountRoles.whole(given, in: spec.directory)
+            guard !spec.mounts.contains(where: { $0.path == path }),
+                FileStatus(path).map({ !$0.isDirectory && $0.size <= AppliedPlacement.carriedBytesMaximum })
+                    == true,
+                !MountRoles.isOfHost(path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
+            else { return nil }
+            return path
+        }
+        let granted: [String] = (compose?.files ?? []).compactMap { file in
+            switch file.content {
+            case .copy(let path): path
+            case .output(let command): command.subject.hasPrefix("/") ? command.subject : nil
+            case .text: nil
+            }
+        }
+        let base: String = FilePath.directory(of: compose?.file ?? spec.source)
+        return mounted + granted
+            + spec.placement.sites.flatMap(\.files.values).map { MountRoles.whole($0, in: base) }
+    }
+}
+
+extension ComposeValue {
+    /// All texts at and below it.
+    fileprivate var texts: [String] {
+        switch content {
+        case .null: []
+        case .text(let text, _): [text]
+        case .list(let items): items.flatMap(\.texts)
+        case .mapping(let entries): entries.flatMap(\.value.texts)
+        }
+    }
+}

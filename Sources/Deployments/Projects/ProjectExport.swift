@@ -1,0 +1,128 @@
+// The files of a project as its standing orders name them, for `mesh config export`.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import SystemIO
+import Volumes
+import Workloads
+
+package struct ProjectExport {
+    package private(set) var notes: [String] = []
+    private var entries: [FileArchive.Entry] = []
+    private var sources: [FileArchive.Source] = []
+    private let store: ProjectStore
+
+    package var fileCount: Int { Set(entries.filter { $0.kind != .directory }.map(\.path)).count }
+
+    /// Fetches the archives that this host lacks.
+    package init(of project: String, _ paths: MeshPaths) throws {
+        store = ProjectStore(paths)
+        let all: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
+            !IdentityPattern.meshOwn.matches($0.workload)
+        }
+        let specs: [WorkloadSpec] = all.filter { $0.workload.namespace == project }.sorted {
+            $0.workload < $1.workload
+        }
+        guard !specs.isEmpty else {
+            let known: [String] = Set(all.map(\.workload.namespace)).sorted()
+            throw CommandError(
+                "there is no project \(project)",
+                fix: known.isEmpty ? "see mesh ps" : "name one of \(known.joined(separator: ", "))")
+        }
+        if let sealed = specs.first(where: \.isOutline) {
+            throw CommandError(
+                "this host may not read \(sealed.workload)", fix: "type this on a manager: see mesh hosts")
+        }
+        let applied: [AppliedSource] = specs.compactMap(\.appliedSource).sorted { $0.time > $1.time }
+        guard let latest = applied.first else {
+            throw CommandError(
+                "mesh hasn't kept the files of \(project), as happens where an earlier release has applied, stopped or restarted it",
+                fix: "apply them once more; they were at \(specs[0].source)")
+        }
+        let wanted = Set(applied.map(\.digest) + specs.flatMap(\.projectDirectories).map(\.digest))
+        _ = try ProjectTransfer(paths).fetch(wanted.filter { store.bytes(of: $0) == nil })
+        guard store.has(latest.digest) else {
+            throw CommandError(
+                "no host that answers gives this one the files of \(project)",
+                fix:
+                    "type this on a manager, or bring \(latest.host.isEmpty ? "the host that has applied them" : latest.host) back"
+            )
+        }
+        var seen: Set<String> = []
+        for source in applied where seen.insert(source.digest).inserted {
+            try add(source.digest, of: specs.filter { $0.appliedSource?.digest == source.digest })
+        }
+        for spec in specs where spec.appliedSource == nil {
+            notes.append("mesh hasn't kept the files of \(spec.workload)")
+        }
+    }
+
+    /// A namespace may hold the workloads of several applies. An earlier version of the same files is left out.
+    private mutating func add(_ digest: String, of specs: [WorkloadSpec]) throws(CommandError) {
+        let names: String = specs.map(\.workload.description).joined(separator: ", ")
+        guard let archive = store.archive(digest), let source = archive.source else {
+            return notes.append("no host that answers has the files of \(names)")
+        }
+        let taken: [String: [UInt8]] = Dictionary(entries.map { ($0.path, $0.content) }) { first, _ in first }
+        guard archive.entries.allSatisfy({ taken[$0.path] ?? $0.content == $0.content }) else {
+            return notes.append("an earlier version of these files is in force for \(names)")
+        }
+        entries += archive.entries
+        sources.append(source)
+        var seen: Set<ProjectDirectory> = []
+        for files in specs.flatMap(\.projectDirectories) where seen.insert(files).inserted {
+            guard let tree = store.archive(files.digest) else {
+                throw CommandError(
+                    "no host that answers has ./\(files.relativePath) of \(names)",
+                    fix: "bring \(files.host) back")
+            }
+            entries += tree.entries.map { entry in
+                var placed: FileArchive.Entry = entry
+                placed.path = [source.directory, files.relativePath, entry.path].filter { !$0.isEmpty }
+                    .joined(separator: "/")
+                return placed
+            }
+        }
+        notes += source.fixedPaths.compactMap { note(onFixed: $0, in: archive) }
+    }
+
+    private func note(onFixed path: String, in archive: FileArchive) -> String? {
+        guard let entry = archive.entries.first(where: { $0.path == AppliedSources.outsideDirectory + path })
+        else {
+            return "the files spell out their own directory \(path), so they apply unchanged only from there"
+        }
+        return FileBytes.read(path, limit: entry.content.count) == entry.content
+            ? nil : "the project reads \(path); copy \(entry.path) there"
+    }
+
+    /// Never writes beside a user's files. Only its owner may enter a new directory, since the files may hold secrets.
+    package func write(to directory: String) throws(CommandError) {
+        guard FileStatus(directory)?.isDirectory != false, FileBytes.names(in: directory).isEmpty else {
+            throw CommandError("\(directory) exists, and isn't an empty directory", fix: "name a new one")
+        }
+        var isNew: Bool = false
+        do throws(FileError) {
+            isNew = try Directory.make(directory, parentMode: 0o755)
+            try FileArchive.write(entries, into: directory)
+            guard Durable.syncDisk(of: directory) else { throw FileError(directory, call: "fsync") }
+        } catch {
+            for name in Set(entries.map { $0.path.prefix { $0 != "/" } }) {
+                _ = try? removeTree("\(directory)/\(name)")
+            }
+            if isNew { rmdir(directory) }
+            throw WriteFailure.unwritable(error.path, code: error.code)
+        }
+    }
+
+    /// The commands that apply the files again.
+    package func commands(in directory: String) -> [String] {
+        sources.map { source in
+            let place: String = source.directory.isEmpty ? directory : "\(directory)/\(source.directory)"
+            return
+                (["cd", ShellWord.quoted(place), "&& mesh apply"] + source.arguments.map(ShellWord.quoted))
+                .joined(separator: " ")
+        }
+    }
+}

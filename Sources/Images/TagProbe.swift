@@ -1,0 +1,110 @@
+// Asks a registry for a tag's digest by HEAD, which registries with limits don't count as a pull. skopeo has no such command.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+package enum TagProbe {
+    package enum Answer: Equatable {
+        case digest(String)
+        /// The registry wants a login, or another one.
+        case refused
+        /// Only a pull can tell.
+        case unknown
+    }
+
+    private static let types: [String] = [
+        "application/vnd.oci.image.index.v1+json",
+        "application/vnd.docker.distribution.manifest.list.v2+json",
+        "application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
+    ]
+
+    package static func ask(for name: ImageName, _ paths: MeshPaths) -> Answer {
+        guard let tag = name.tag, !isRedirected(name.registry) else { return .unknown }
+        let access = RegistryAccess(paths)
+        let basic: [String] =
+            (RegistryLogin.find(for: name)?.login ?? access.login(for: name)).map {
+                ["Authorization: Basic \($0.encoded)"]
+            } ?? []
+        let host: String = name.registry == "docker.io" ? "registry-1.docker.io" : name.registry
+        let address: String =
+            "\(name.isLocal ? "http" : "https")://\(host)/v2/\(name.repository)/manifests/\(tag)"
+        func head(_ fields: [String]) -> HTTPMessageHead? {
+            let bytes: [UInt8]? = curl(
+                ["--head", address], fields + ["Accept: \(types.joined(separator: ", "))"])
+            return bytes.flatMap { HTTPMessageHead.split($0) }.map { HTTPMessageHead(parsing: $0.lines) }
+        }
+        let answer: Answer? = try? access.using(name) {
+            var response: HTTPMessageHead? = head([])
+            if response?.status == 401, let challenge = response?.fields["www-authenticate"] {
+                guard let fields = authorization(challenge, basic, for: name) else { return .unknown }
+                response = head(fields)
+            }
+            if response?.status == 401 { return .refused }
+            guard response?.status == 200, let digest = response?.fields["docker-content-digest"],
+                ImageName.isDigest(digest)
+            else { return .unknown }
+            return .digest(digest)
+        }
+        return answer ?? .unknown
+    }
+
+    /// The header fields that answer a registry's challenge; nil where the service for its tokens can't be asked.
+    private static func authorization(_ challenge: String, _ basic: [String], for name: ImageName)
+        -> [String]?
+    {
+        guard challenge.lowercased().hasPrefix("bearer ") else { return basic }
+        let parts: [String] = challenge.dropFirst("bearer ".count).split(
+            separator: "\"", omittingEmptySubsequences: false
+        ).map(String.init)
+        func value(_ key: String) -> String? {
+            parts.dropLast().firstIndex { $0.hasSuffix(key + "=") }.map { parts[$0 + 1] }
+        }
+        // A password never crosses a network in the clear.
+        guard let realm = value("realm"),
+            realm.hasPrefix("https://") || name.isLocal && realm.hasPrefix("http://")
+        else { return nil }
+        let query: [String] =
+            ["scope=repository:\(name.repository):pull"] + (value("service").map { ["service=\($0)"] } ?? [])
+        guard let body = curl(["--get", "--url", realm] + query.flatMap { ["--data-urlencode", $0] }, basic)
+        else { return nil }
+        let answer: JSON? = JSON(parsing: body)
+        guard let token = answer?["token"].text ?? answer?["access_token"].text,
+            token.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F })
+        else { return [] }
+        return ["Authorization: Bearer \(token)"]
+    }
+
+    /// The fields reach curl through a file in memory, since they may hold a password.
+    private static func curl(_ words: [String], _ fields: [String]) -> [UInt8]? {
+        let file: Int32 = mesh_memory_file("fields")
+        defer { close(file) }
+        guard FileBytes.write(Array(fields.map { $0 + "\n" }.joined().utf8), to: file),
+            fcntl(file, F_SETFD, 0) == 0
+        else { return nil }
+        let options: [String] = [
+            "curl", "--disable", "--silent", "--globoff", "--suppress-connect-headers", "--connect-timeout",
+            "5", "--max-time", "20",
+            "--header", "@/proc/self/fd/\(file)",
+        ]
+        return (try? ToolRun.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
+    }
+
+    /// Whether the host's settings name the registry, so that skopeo may ask a mirror in its place.
+    private static func isRedirected(_ registry: String) -> Bool {
+        let home: String = ProcessEnvironment.environment()["HOME"] ?? ""
+        return ["/etc/containers/registries.conf", home + "/.config/containers/registries.conf"].contains {
+            file in
+            ([file] + FileBytes.names(in: file + ".d").map { "\(file).d/\($0)" }).compactMap(FileBytes.text)
+                .contains { text in
+                    text.split(separator: "\n").map { $0.drop { $0 == " " } }.contains {
+                        ($0.hasPrefix("prefix") || $0.hasPrefix("location"))
+                            && ($0.contains(registry) || $0.contains("*"))
+                    }
+                }
+        }
+    }
+}

@@ -1,0 +1,43 @@
+import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+
+struct ConfigExport: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "export", abstract: "Write the files of a project as they were applied, on any manager.",
+        discussion: """
+            It writes the compose files or manifests, .env and other files of variables, secrets, and the read-only files and \
+            directories that services mount. Data and build contexts are no part of it. In a domain, applying the result \
+            changes nothing.
+
+            Exit codes: 0 written; 1 the files can't be had or written.
+            """)
+
+    @Argument(help: "The project's name, which is the namespace of its workloads.") var project: String
+    @Argument(help: "A new or empty directory.", completion: .directory) var directory: String
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> CommandOutput {
+        // A manager that has just started hears of the latest orders first.
+        if let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) {
+            try DomainHosts(runner)?.waitUntilHeard()
+        }
+        let export = try ProjectExport(of: project, options.directories.paths)
+        try export.write(to: directory)
+        let commands: [String] = export.commands(in: directory)
+        guard !options.json else {
+            let facts = JSON.object([
+                "project": .text(project), "directory": .text(directory), "files": .number(export.fileCount),
+                "notes": .list(export.notes.map(JSON.text)), "next": .list(commands.map(JSON.text)),
+            ])
+            return CommandOutput(text: "\(facts)\n")
+        }
+        let lines: [String] =
+            [
+                "\(project): \(export.fileCount) \(export.fileCount == 1 ? "file is" : "files are") in \(directory)"
+            ] + export.notes.map { "note: \($0)" }
+            + commands.map { "Next: \($0)" }
+        return CommandOutput(text: lines.map { Table.visible($0) + "\n" }.joined())
+    }
+}

@@ -1,0 +1,152 @@
+// The tries of one run of a job: when the next one begins, and when its retries or its time are used up.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+extension InstanceSupervisor {
+    struct Run: Sendable {
+        /// The tries that have failed, on whichever host.
+        var failures: UInt32 = 0
+        /// When all tries have to be over, and when the present one has to.
+        var endsAt: MonotonicTime?
+        var tryEndsAt: MonotonicTime?
+        /// Whether the launch is being ended at its deadline.
+        var isLate = false
+        /// Whether no try has begun here, so that the domain's record decides about one.
+        var followsDomain = true
+        var wasEndedByShutdown = false
+
+        mutating func reset() {
+            self = Run(followsDomain: followsDomain, wasEndedByShutdown: wasEndedByShutdown)
+        }
+    }
+
+    mutating func endLateRuns(at now: MonotonicTime) -> [Order] {
+        var orders: [Order] = []
+        for var entry in kept.values.filter({ $0.deadline.map { $0 <= now } == true }).sorted(by: {
+            $0.slot < $1.slot
+        }) {
+            entry.changedAt = now
+            if case .running(let process, let since) = entry.phase {
+                entry.run.isLate = true
+                entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.stopTimeout)
+                orders.append(.signal(entry.slot, process: process, isLast: false))
+            } else {
+                entry.lastEnd = .expired
+                entry.phase = .idle(due: nil)
+                entry.run.reset()
+                if entry.isExtra { orders.append(.remove(entry.slot)) }
+            }
+            kept[entry.slot] = entry.isExtra && entry.phase.process == nil ? nil : entry
+        }
+        return orders
+    }
+
+    /// Has an instance that hasn't begun here follow the domain's record of its run.
+    ///
+    /// - Parameter age: the time since the run's first try.
+    /// - Returns: the end that the instance now shows, if that is new.
+    mutating func follow(
+        _ record: RunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
+    ) -> ProcessEnd? {
+        guard var entry = kept[slot], entry.run.followsDomain, entry.isWanted,
+            case .idle(let due) = entry.phase
+        else { return nil }
+        defer { kept[slot] = entry }
+        guard let end = ProcessEnd(record) else {
+            entry.run.failures = record.failures
+            if let deadline = entry.spec.job.deadline, entry.run.endsAt == nil {
+                entry.run.endsAt =
+                    now
+                    + MonotonicTime.Duration(
+                        nanoseconds: deadline.nanoseconds - min(age, deadline).nanoseconds)
+            }
+            if due == nil, case .lost? = entry.lastEnd {
+                (entry.phase, entry.lastEnd) = (.idle(due: now), nil)
+            }
+            return nil
+        }
+        guard due != nil || entry.lastEnd != end else { return nil }
+        entry.phase = .idle(due: nil)
+        entry.lastEnd = end
+        entry.changedAt = now
+        return end
+    }
+}
+
+extension InstanceSupervisor.Kept {
+    /// When its run is ended, unless that is over by then.
+    var deadline: MonotonicTime? {
+        switch phase {
+        case .running: .earlier(run.endsAt, run.tryEndsAt)
+        case .idle(_?): run.endsAt
+        case .idle(nil), .ending: nil
+        }
+    }
+
+    mutating func noteTry(at now: MonotonicTime) {
+        run.endsAt = run.endsAt ?? spec.job.deadline.map { now + $0 }
+        run.wasEndedByShutdown = false
+        run.tryEndsAt = spec.job.tryDeadline.map { now + $0 }
+    }
+
+    /// Whether the job's limits allow another try after this failure. A launch that couldn't start the program uses none up.
+    func mayRetry(after end: ProcessEnd, at now: MonotonicTime) -> Bool {
+        guard run.endsAt.map({ now < $0 }) ?? true else { return false }
+        return !end.isOfProgram || spec.job.retries.map { run.failures < $0 } ?? true
+    }
+
+    /// Counts the end, and returns when the next try begins.
+    mutating func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {
+        let startsAgain: Bool =
+            switch spec.restart {
+            case .never: false
+            case .always: !spec.schedule.isSet && mayRetry(after: end, at: now)
+            case .onFailure: !end.isClean && mayRetry(after: end, at: now)
+            }
+        guard startsAgain else {
+            run.reset()
+            return nil
+        }
+        guard end.isOfProgram, spec.job.retries != nil else {
+            return now + WorkloadSpec.Restart.pause(after: UInt64(failures))
+        }
+        run.failures += 1
+        // Counted tries are spread out, since many jobs fail until another service is up.
+        return now + WorkloadSpec.Restart.pause(after: UInt64(run.failures) + 3)
+    }
+
+    /// The state of the run for the domain's record; nil where there is nothing to record.
+    var runState: RunRecord.State? {
+        guard !run.followsDomain || lastEnd == .expired, !isExtra, !spec.schedule.isSet else { return nil }
+        guard phase == .idle(due: nil), isWanted, let lastEnd else {
+            return spec.job.isDeclared && !spec.runsAtMostOnce && starts > 0 ? .open : nil
+        }
+        if case .exited(0, _) = lastEnd { return .exited(code: 0) }
+        // A server that has crashed, or has got a signal from outside, may start again on another host.
+        guard spec.job.isDeclared, lastEnd.isOfProgram, spec.restart == .never || !lastEnd.isClean else {
+            return nil
+        }
+        return switch lastEnd {
+        case .exited(let code, _): .exited(code: code)
+        case .killed(let signal): .killed(signal: signal)
+        case .expired: .expired
+        default: .killed(signal: 9)
+        }
+    }
+}
+
+extension ProcessEnd {
+    /// Nil where the run may be started.
+    fileprivate init?(_ record: RunRecord) {
+        switch record.state {
+        case .open: return nil
+        case .begun: self = .lost(host: record.host)
+        case .exited(let code): self = .exited(code: code, said: "")
+        case .killed(let signal): self = .killed(signal: signal)
+        case .expired: self = .expired
+        }
+    }
+}

@@ -1,0 +1,137 @@
+// Keeps this host's jobs and the domain's `RunLedger` in step, and the ledger on the disk.
+
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct DomainRuns {
+    var ledger: RunLedger
+    /// Since when scheduled runs have waited for the other hosts' statuses.
+    fileprivate(set) var waitsSince: MonotonicTime?
+    private let file: String
+
+    init(_ paths: MeshPaths, _ scope: OrderScope) {
+        file = paths.state + "/runs"
+        let bytes: [UInt8]? =
+            scope == .domain
+            ? FileBytes.read(file, limit: Limits.runnerFrameBytesMaximum, followsLink: false) : nil
+        ledger = RunLedger(
+            bytes.flatMap { try? [Slot: RunRecord](runs: CBOR(canonical: $0).asArray ?? []) } ?? [:])
+    }
+
+    /// On a full disk the other hosts still hear of the records.
+    fileprivate func save(isDurable: Bool) {
+        try? FileBytes.replace(file, with: ledger.records.item.encoded(), isDurable: isDurable)
+    }
+}
+
+extension Placing {
+    /// Call it when the order about a workload has changed.
+    func followRun(_ run: UInt64?, of name: WorkloadName) {
+        guard scope == .domain else { return }
+        runs.ledger.follow(run, of: name)
+        if run != nil { for status in placer.others { runs.ledger.hear(status) } }
+    }
+
+    /// Puts changed records on the disk and into the status.
+    fileprivate func showRuns() {
+        let shown: [Slot: RunRecord] = facts.details.runs
+        guard runs.ledger.records != shown else { return }
+        runs.save(
+            isDurable: runs.ledger.records.contains { $0.value.host == host && shown[$0.key] != $0.value })
+        facts.details.runs = runs.ledger.records
+        isOutdated = true
+    }
+
+    /// An instance of a former version has no part in the run that the order asks for.
+    fileprivate func isCurrent(_ entry: InstanceSupervisor.Kept) -> Bool {
+        entry.placement.scope == .domain && works[entry.slot.workload]?.version == entry.placement.version
+    }
+}
+
+extension Runner {
+    /// Call it before the supervisor starts anything.
+    func tendRuns(at now: MonotonicTime) {
+        guard let placing else { return }
+        let wall = WallTime.current()
+        for entry in supervisor.kept.values where entry.spec.restart != .always && placing.isCurrent(entry) {
+            if let state = entry.runState, !entry.run.wasEndedByShutdown {
+                placing.runs.ledger.note(
+                    state, failures: entry.run.failures, of: entry.slot, on: placing.host, at: wall)
+            }
+            guard !entry.spec.schedule.isSet, let record = placing.runs.ledger[entry.slot],
+                let end = supervisor.follow(
+                    record, in: entry.slot, age: record.time.duration(until: wall), at: now)
+            else { continue }
+            log("\(entry.slot) isn't started, since it has run on \(record.host)")
+            if !end.isClean { troubles.services.ended(entry, end, "ended with \(end.text)", at: now) }
+        }
+        placing.showRuns()
+    }
+
+    /// The record is on the disk, and on its way to the other hosts, before the program begins.
+    func noteBegin(of entry: InstanceSupervisor.Kept) {
+        guard let placing, placing.isCurrent(entry), entry.spec.runsAtMostOnce, !entry.isExtra else { return }
+        placing.runs.ledger.note(.begun, of: entry.slot, on: placing.host, at: WallTime.current())
+        placing.showRuns()
+    }
+
+    /// A run that an order has interrupted, or that never began, may begin again. Call it before the supervisor hears of the end.
+    func noteEnd(_ end: ProcessEnd, of slot: Slot) {
+        guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
+            entry.spec.restart != .always
+        else { return }
+        // A server that the host's shutdown asks to end exits with 0, as a job does.
+        if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, HostShutdown.isNear {
+            supervisor.kept[slot]?.run.wasEndedByShutdown = true
+        }
+        let isInterrupted: Bool = entry.phase.isEnding && end != .expired && handsOverUntil == nil
+        guard isInterrupted || !end.isOfProgram && end != .unseen, let record = placing.runs.ledger[slot],
+            record.state == .begun, record.host == placing.host
+        else { return }
+        placing.runs.ledger.note(.open, of: slot, on: placing.host, at: WallTime.current())
+        placing.showRuns()
+    }
+
+    // MARK: Schedules
+
+    /// Passes over the times that another host has followed.
+    ///
+    /// - Returns: the workloads whose times wait until this host has heard the others.
+    func followScheduledRuns(at wall: WallTime) -> Set<WorkloadName> {
+        guard let placing else { return [] }
+        let entries: [InstanceSupervisor.Kept] = supervisor.kept.values.filter {
+            $0.spec.schedule.isSet && $0.placement.scope == .domain && !$0.isExtra
+                && $0.spec.placement.count != .eachHost
+        }
+        for (name, own) in Dictionary(grouping: entries, by: \.slot.workload) {
+            let times: [WallTime] = own.compactMap { placing.runs.ledger[$0.slot]?.time }
+            if times.count == own.count, let time = times.min() {
+                timetable.skip(name, until: time, at: wall, TimeZones.offset)
+            }
+        }
+        let now = MonotonicTime.current()
+        placing.placer.stayAwake(at: now)
+        let isBehind: Bool =
+            !entries.isEmpty && !(placing.isHeard(at: now) && placing.placer.hasCaughtUp(at: now))
+        placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
+        // A host that stays deaf keeps its schedules.
+        guard let since = placing.runs.waitsSince, now - since < Limits.scheduleWaitMaximum else { return [] }
+        return Set(entries.map(\.slot.workload))
+    }
+
+    func noteScheduledRun(of name: WorkloadName, at wall: WallTime) {
+        guard let placing else { return }
+        for entry in supervisor.instances(of: name)
+        where entry.placement.scope == .domain && entry.isWanted && !entry.isExtra {
+            placing.runs.ledger.note(.open, time: wall, of: entry.slot, on: placing.host, at: wall)
+        }
+        placing.showRuns()
+    }
+}
+
+extension Limits {
+    static let scheduleWaitMaximum = MonotonicTime.Duration.seconds(25)
+}

@@ -1,0 +1,117 @@
+// Reads files into an archive, and writes them out again.
+
+import Glibc
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+extension FileArchive {
+    /// The variables of an exported project. It is no part of any archive, so that an export applies as the same files.
+    package static let exportedVariablesName = "mesh-applied.env"
+
+    /// Why a directory can't be packed; nil where it can. No file is read for that.
+    package static func obstacle(in directory: String) -> String? {
+        guard FileStatus(directory) != nil else { return nil }
+        do { _ = try list(directory) } catch { return error.what }
+        return nil
+    }
+
+    package init(directory: String) throws(CommandError) {
+        self.init(
+            try FileArchive.list(directory).map { (path, status) throws(CommandError) in
+                try Entry(at: "\(directory)/\(path)", as: path, status)
+            })
+    }
+
+    /// Stops at the limits, so that a library of films costs no time.
+    private static func list(_ top: String) throws(CommandError) -> [(path: String, status: stat)] {
+        func refusal(_ reason: String) -> CommandError { CommandError(reason, fix: "see mesh plan") }
+        guard access(top, R_OK | X_OK) == 0 else { throw refusal("it can't be read") }
+        var (found, open, bytes): ([(String, stat)], [String], Int) = ([], [""], 0)
+        while let parent = open.popLast() {
+            for name in FileBytes.names(in: "\(top)/\(parent)") where name != exportedVariablesName {
+                let path: String = parent + name
+                var status = stat()
+                let isThere: Bool = lstat("\(top)/\(path)", &status) == 0
+                let type: mode_t = status.st_mode & S_IFMT
+                guard isThere,
+                    type == S_IFLNK || access("\(top)/\(path)", type == S_IFDIR ? R_OK | X_OK : R_OK) == 0
+                else {
+                    throw refusal("\(path) in it can't be read")
+                }
+                guard [S_IFREG, S_IFDIR, S_IFLNK].contains(type) else {
+                    throw refusal("\(path) in it is a socket, a pipe or a device")
+                }
+                if type == S_IFDIR { open.append(path + "/") }
+                if type == S_IFREG { bytes += Int(status.st_size) }
+                found.append((path, status))
+                guard found.count <= Limits.projectFilesMaximum else {
+                    throw refusal("it has more than \(Limits.projectFilesMaximum) files")
+                }
+                guard bytes <= Limits.projectBytesMaximum else {
+                    throw refusal("it has more than \(Limits.projectBytesMaximum >> 20) MiB")
+                }
+            }
+        }
+        return found
+    }
+
+    /// Writes entries below a directory that exists. Of two with one path the first counts. Links come last, so that nothing is
+    /// written through one.
+    package static func write(_ entries: [Entry], into top: String) throws(FileError) {
+        let mask: mode_t = umask(0o022)
+        defer { umask(mask) }
+        var written: Set<String> = []
+        var links: [Entry] = []
+        for entry in entries {
+            let path: String = "\(top)/\(entry.path)"
+            try Directory.make(Directory.parent(of: path), mode: 0o755, parentMode: 0o755)
+            guard entry.kind != .link else {
+                links.append(entry)
+                continue
+            }
+            guard written.insert(entry.path).inserted else { continue }
+            if entry.kind == .directory {
+                try Directory.make(path, mode: entry.mode | 0o700, parentMode: 0o755)
+            } else {
+                try FileBytes.create(path, with: entry.content, isDurable: false, mode: entry.mode)
+            }
+            // An ordinary user can't give files away.
+            if entry.user != 0 || entry.group != 0, geteuid() == 0 { lchown(path, entry.user, entry.group) }
+        }
+        for link in links {
+            let path: String = "\(top)/\(link.path)"
+            guard symlink(link.content.terminated, path) == 0 || errno == EEXIST else {
+                throw FileError(path, call: "symlink")
+            }
+        }
+    }
+}
+
+extension FileArchive.Entry {
+    /// A regular file, also behind a link; nil for anything else.
+    package init?(file location: String, as path: String) throws(CommandError) {
+        var status = stat()
+        guard stat(location, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return nil }
+        try self.init(at: location, as: path, status)
+    }
+
+    fileprivate init(at location: String, as path: String, _ status: stat) throws(CommandError) {
+        // Checkouts differ in their umasks, and nobody writes to these files.
+        self.init(path: path, kind: .directory, mode: status.st_mode & 0o755)
+        switch status.st_mode & S_IFMT {
+        case S_IFLNK:
+            var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+            let count: Int = readlink(location, &target, target.count)
+            (kind, content) = (.link, target.prefix(max(0, count)).map { UInt8(truncatingIfNeeded: $0) })
+        case S_IFREG:
+            (kind, content) = (.file, try FileContent.read(location, atMost: Limits.projectBytesMaximum + 1))
+        default: break
+        }
+        if mode & 0o004 == 0 {
+            user = status.st_uid == geteuid() ? 0 : status.st_uid
+            group = status.st_gid == getegid() ? 0 : status.st_gid
+        }
+    }
+}

@@ -1,0 +1,99 @@
+// Files of a project in one canonical encoding, without times, so that every checkout gives the same digest.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct FileArchive: Equatable {
+    package struct Entry: Equatable {
+        package enum Kind: UInt64 { case file, directory, link }
+
+        /// Below the archive's top.
+        package var path: String
+        package var kind: Kind
+        package var mode: UInt32
+        /// Both are 0 unless another user than the applying one needs the owner's rights to read it.
+        package var user: UInt32 = 0
+        package var group: UInt32 = 0
+        /// A link's target, too.
+        package var content: [UInt8] = []
+
+        package init(path: String, kind: Kind, mode: UInt32, content: [UInt8] = []) {
+            self.path = path
+            self.kind = kind
+            self.mode = mode
+            self.content = content
+        }
+    }
+
+    /// The facts about the files of one `mesh apply`.
+    package struct Source: Equatable {
+        /// Only a host that may operate all of them gets the archive.
+        package var workloads: [String] = []
+        /// The project's directory below the top; empty for the top itself.
+        package var directory = ""
+        /// The words after `mesh apply`.
+        package var arguments: [String] = []
+        /// The whole paths that the files spell out: the project's own directory, and files outside of it.
+        package var fixedPaths: [String] = []
+        /// Hosts that may run one service know the digest, and could test guesses of the other services' passwords against it.
+        package var salt: [UInt8] = []
+
+        package init() {}
+    }
+
+    package var entries: [Entry]
+    /// Nil in the archive of a directory that is mounted.
+    package var source: Source?
+
+    package init(_ entries: [Entry], source: Source? = nil) {
+        self.entries = entries.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
+        self.source = source
+    }
+
+    package func encoded() -> [UInt8] {
+        let files: [CBOR] = entries.map {
+            .array([
+                .text($0.path), .unsigned($0.kind.rawValue), .unsigned(UInt64($0.mode)),
+                .unsigned(UInt64($0.user)),
+                .unsigned(UInt64($0.group)), .bytes($0.content),
+            ])
+        }
+        let facts: CBOR? = source.map {
+            .array([
+                .texts($0.workloads), .text($0.directory), .texts($0.arguments), .texts($0.fixedPaths),
+                .bytes($0.salt),
+            ])
+        }
+        return CBOR.array([.array(files), facts ?? .null]).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "project files", atLeast: 2)
+        entries = try fields.array(0, atMost: Limits.projectFilesMaximum).map { (item) throws(CBORError) in
+            let row = try CBORFields(array: item, of: "project file", atLeast: 6)
+            var entry = try Entry(
+                path: row.text(0), kind: row.choice(1), mode: row.integer(2), content: row.bytes(5))
+            (entry.user, entry.group) = try (row.integer(3), row.integer(4))
+            try row.require(entry.path.isPlainRelativePath && entry.mode <= 0o777, "path")
+            return entry
+        }
+        guard fields[1] != .null else { return }
+        let row = try CBORFields(array: fields[1], of: "applied files", atLeast: 5)
+        var facts = Source()
+        (facts.workloads, facts.directory, facts.arguments) = try (row.texts(0), row.text(1), row.texts(2))
+        (facts.fixedPaths, facts.salt) = try (row.texts(3), row.bytes(4))
+        try row.require(facts.directory.isEmpty || facts.directory.isPlainRelativePath, "directory")
+        source = facts
+    }
+
+    package static func digest(of bytes: [UInt8]) -> String { SHA256.hash(bytes).hex }
+}
+
+extension Limits {
+    /// Of one directory that travels, and of the files of one `mesh apply`.
+    package static let projectBytesMaximum = 64 << 20
+    package static let projectFilesMaximum = 10_000
+    /// The contents, and a path of the greatest length for each file.
+    static let projectArchiveBytesMaximum = projectBytesMaximum + projectFilesMaximum * 2 * 4_200
+}

@@ -1,0 +1,70 @@
+// The findings of `mesh check` about project files: where they lie on one host alone, and where that host is gone.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+package enum ProjectChecks {
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView(), view.hosts.count > 1 else {
+            return []
+        }
+        let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.sorted { $0.workload < $1.workload }
+        var found: [Finding] = lostCheckouts(specs, view)
+        for (project, _) in latestSources(specs) {
+            let holders: [String] = view.hosts.filter {
+                $0.isAlive && $0.hostStatus.details.filesOf.contains(project)
+            }.map(\.hostStatus.host)
+            guard holders.count < 2 else { continue }
+            found.append(
+                .note(
+                    "projects",
+                    "the applied files of \(project) are on "
+                        + (holders.first.map { "\($0) alone" } ?? "no host that answers"),
+                    fix:
+                        "keep a checkout elsewhere, or add a manager, which keeps them too: mesh invite --managers"
+                ))
+        }
+        var seen: Set<String> = []
+        for files in specs.flatMap(\.projectDirectories)
+        where files.host == view.list.host && seen.insert(files.path).inserted {
+            guard FileStatus(files.path) != nil,
+                (try? FileArchive(directory: files.path)).map({ FileArchive.digest(of: $0.encoded()) })
+                    != files.digest
+            else { continue }
+            found.append(
+                .note(
+                    "projects", "\(files.path) has changed, and other hosts have it as it was applied",
+                    fix: "mesh apply gives them the change"))
+        }
+        return found
+    }
+
+    /// Lines for `mesh ps`.
+    package static func notes(_ paths: MeshPaths) -> String {
+        guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView(),
+            !view.hosts.allSatisfy(\.isAlive) || !view.list.formerHosts.isEmpty
+        else { return "" }
+        return lostCheckouts(Array(StoredOrders.specs(in: paths).values), view).map {
+            Table.visible("note: \($0.text); \($0.fix)") + "\n"
+        }.joined()
+    }
+
+    private static func lostCheckouts(_ specs: [WorkloadSpec], _ view: VolumeView) -> [Finding] {
+        latestSources(specs).compactMap { project, source in
+            let hosts: [ViewedHost] = view.hosts.filter(\.isAlive)
+            guard !source.host.isEmpty, !hosts.contains(where: { $0.hostStatus.host == source.host }),
+                hosts.contains(where: { $0.hostStatus.details.filesOf.contains(project) })
+            else { return nil }
+            return .note(
+                "projects", "\(project) was applied on \(source.host), which is away",
+                fix: "this writes its files on any manager: mesh config export \(project) \(project)")
+        }
+    }
+
+    private static func latestSources(_ specs: [WorkloadSpec]) -> [(key: String, value: AppliedSource)] {
+        AppliedSource.latest(of: specs).sorted { $0.key < $1.key }
+    }
+}

@@ -1,0 +1,106 @@
+// This host's archives of project files: see `MeshPaths.projectsDirectory`.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+package struct ProjectStore {
+    /// An archive comes before its order, which may take so long to follow.
+    private static let graceSeconds = 300
+    private let paths: MeshPaths
+
+    package init(_ paths: MeshPaths) { self.paths = paths }
+
+    package func has(_ digest: String) -> Bool {
+        digest.isArchiveDigest && FileStatus(paths.projectArchive(digest)) != nil
+    }
+
+    /// Nil where it isn't here. A damaged archive is removed, so that it is fetched again.
+    package func bytes(of digest: String) -> [UInt8]? {
+        guard digest.isArchiveDigest,
+            let bytes = FileBytes.read(paths.projectArchive(digest), limit: Limits.projectArchiveBytesMaximum)
+        else { return nil }
+        if FileArchive.digest(of: bytes) == digest { return bytes }
+        unlink(paths.projectArchive(digest))
+        return nil
+    }
+
+    package func archive(_ digest: String) -> FileArchive? {
+        bytes(of: digest).flatMap { try? FileArchive(canonical: $0) }
+    }
+
+    /// Stores an archive, and unpacks that of a directory. Neither has its name before it is whole and on the disk.
+    package func keep(_ bytes: [UInt8], as digest: String) throws(CommandError) {
+        let location: String = paths.projectArchive(digest)
+        guard FileArchive.digest(of: bytes) == digest, let archive = try? FileArchive(canonical: bytes) else {
+            throw CommandError("the project files \(digest.prefix(12)) are damaged", fix: "apply them again")
+        }
+        let needsTree: Bool = archive.source == nil && FileStatus(paths.projectTree(digest)) == nil
+        guard needsTree || !has(digest) else {
+            utimes(location, nil)
+            return
+        }
+        try PrivateDirectory.make(paths.projectsDirectory, in: paths)
+        let draft: String = "\(location).\(getpid())"
+        defer { _ = try? removeTree(draft) }
+        do throws(FileError) {
+            try removeTree(draft)
+            if needsTree { try unpack(archive, by: draft, to: paths.projectTree(digest)) }
+            try FileBytes.replace(location, with: bytes, draft: draft)
+        } catch { throw WriteFailure.unwritable(location, code: error.code) }
+    }
+
+    private func unpack(_ archive: FileArchive, by draft: String, to tree: String) throws(FileError) {
+        try Directory.make(draft, parentMode: 0o700)
+        try FileArchive.write(archive.entries, into: draft)
+        // Another process may have been first, with the same files.
+        guard chmod(draft, 0o755) == 0, Durable.syncDisk(of: draft),
+            Durable.rename(draft, to: tree) || FileStatus(tree) != nil
+        else { throw FileError(tree, call: "rename") }
+        try removeTree(draft)
+    }
+
+    /// The specs that may need files: those of standing and former orders, and of this host's instances.
+    package var specs: [WorkloadSpec] {
+        StoredOrders.versions(in: paths)
+            + FileBytes.names(in: paths.managedDirectory).flatMap { namespace in
+                let directory: String = "\(paths.managedDirectory)/\(namespace)"
+                return FileBytes.names(in: directory).filter { $0.contains(".") }.compactMap {
+                    WorkloadSpec.kept(in: "\(directory)/\($0)")
+                }
+            }
+    }
+
+    /// Removes the archives that no spec names.
+    ///
+    /// - Parameter ended: specs that were just replaced or removed, whose archives can't be waiting for an order.
+    package func sweep(after ended: [WorkloadSpec] = []) {
+        let names: [String] = FileBytes.names(in: paths.projectsDirectory)
+        guard !names.isEmpty else { return }
+        let (used, over): (Set<String>, Set<String>) = (
+            Set(specs.flatMap(\.archives)), Set(ended.flatMap(\.archives))
+        )
+        for name in names {
+            let (digest, path): (String, String) = (
+                String(name.prefix { $0 != "." }), "\(paths.projectsDirectory)/\(name)"
+            )
+            let time: Int =
+                [path, paths.projectArchive(digest)].compactMap { FileStatus($0)?.modified }.max() ?? 0
+            let isDraft: Bool = name != digest && path != paths.projectTree(digest)
+            let isOld: Bool = abs(WallClock.now() - time) > ProjectStore.graceSeconds
+            guard isDraft ? isOld : !used.contains(digest) && (isOld || over.contains(digest)) else {
+                continue
+            }
+            // A tree that is half removed mustn't pass for a whole one.
+            let aside: String = "\(paths.projectArchive(digest)).gone"
+            _ = try? removeTree(rename(path, aside) == 0 ? aside : path)
+        }
+    }
+}
+
+extension WorkloadSpec {
+    var archives: [String] { projectDirectories.map(\.digest) + [appliedSource?.digest].compactMap { $0 } }
+}

@@ -1,0 +1,101 @@
+// A scheduled update has the login and the proxy of `mesh apply`, and asks by HEAD.
+
+import Foundation
+import Testing
+
+@Suite("Updates behind logins and proxies", .scheduled(.medium))
+struct UpdateAccessTests {
+    /// Stands before a registry: as a proxy for registry.test, and as a registry with tokens for anna. It prints each request.
+    private static let front = """
+        import http.client, http.server, os, sys, urllib.parse
+        class Front(http.server.BaseHTTPRequestHandler):
+            def answer(self, status, fields=(), body=b""):
+                self.send_response(status)
+                for field in fields: self.send_header(*field)
+                self.end_headers()
+                self.wfile.write(body)
+            def do_GET(self):
+                address = urllib.parse.urlsplit(self.path)
+                given = self.headers["Authorization"]
+                if address.path == "/token":
+                    return self.answer(200, body=b'{"token": "granted"}') if given == "Basic YW5uYTpzZWNyZXQ=" and not os.path.exists("revoked") else self.answer(401)
+                if not address.netloc and given != "Bearer granted":
+                    return self.answer(401, [("WWW-Authenticate", 'Bearer realm="http://127.0.0.1:5001/token",service="front"')])
+                print(self.command, self.path, flush=True)
+                registry = http.client.HTTPConnection(sys.argv[1])
+                registry.request(self.command, address.path, headers={"Accept": ", ".join(self.headers.get_all("Accept", []))})
+                response = registry.getresponse()
+                self.answer(response.status, response.getheaders(), response.read())
+            do_HEAD = do_GET
+            def log_message(self, *_): pass
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 5001), Front)
+        print("listens", flush=True)
+        server.serve_forever()
+        """
+
+    @Test(
+        "a login of docker's credsStore and a proxy outlast the session, and a refused update fails mesh check"
+    )
+    func scheduled() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let site = try await DataHosts(hosts)
+            let registry = Registry(mesh: a.mesh, entry: a.entry)
+            let (_, address) = try await registry.start()
+            func push(_ version: String) async throws {
+                let layout = try await ImageMaker(mesh: a.mesh).make(
+                    version, ["sh", "busybox"], more: "echo \(version) >version")
+                for name in ["private", "far"] { try await registry.push(layout, "\(address)/\(name):1") }
+            }
+            try await push("one")
+            let front = try a.start(["python3", "-c", Self.front, address], as: "front")
+            try await eventually("the front to listen") { front.output.contains("listens") }
+            let service =
+                "command: [busybox, sleep, infinity], stop_signal: SIGKILL, x-mesh: {update: {at: '@every 2s'}}"
+            let check = "healthcheck: {test: [CMD, busybox, 'true'], interval: 200ms}"
+            try a.mesh.write(
+                "name: p\nservices:\n  private: {image: '127.0.0.1:5001/private:1', \(service), \(check)}\n  far: {image: 'registry.test/far:1', \(service), \(check)}\n",
+                to: "compose.yaml")
+            try await site.shell(
+                a,
+                """
+                mkdir -p session ~/.config/containers
+                printf '[[registry]]\\nlocation = "registry.test"\\ninsecure = true\\n' >~/.config/containers/registries.conf
+                echo '{"auths": {"127.0.0.1:5001": {}}, "credsStore": "test"}' >session/config.json
+                cat >session/docker-credential-test <<'END'
+                #!/bin/sh
+                [ "$1 $(cat)" = "get 127.0.0.1:5001" ] && echo '{"Username": "anna", "Secret": "secret"}'
+                END
+                chmod +x session/docker-credential-test
+                PATH=$PWD/session:$PATH DOCKER_CONFIG=$PWD/session HTTP_PROXY=127.0.0.1:5001 HTTPS_PROXY=127.0.0.1:5001 mesh apply
+                rm -r session
+                """)
+            func requests(_ method: String) -> Int {
+                front.output.components(separatedBy: "\(method) /v2/private/manifests/").count - 1
+            }
+            let pulls = requests("GET")
+            try await eventually("two looks for a newer image") { requests("HEAD") >= 3 }
+            #expect(requests("GET") == pulls && pulls <= 3, "\(front.output)")
+
+            try await push("two")
+            for name in ["private", "far"] {
+                try await eventually("the update of \(name)", within: DataHosts.slow) {
+                    try await site.outcome(a, ["exec", "p/\(name)", "busybox", "cat", "/version"]).line
+                        == "two"
+                }
+            }
+            try await site.shell(a, "touch revoked")
+            try await eventually("mesh check to fail", within: DataHosts.slow) {
+                let checked = try await site.outcome(a, ["check"])
+                return checked.ending == .exited(1) && checked.output.contains("can't update p/private")
+            }
+            try await eventually("the metric", within: DataHosts.slow) {
+                try await site.outcome(a, ["metrics"]).output.contains(
+                    #"mesh_trouble{kind="update",name="p/private"} 1"#)
+            }
+            #expect(try await site.type(a, "apply").contains("updates of 127.0.0.1:5001/private:1 will fail"))
+            try await site.type(a, "rm", "compose.yaml")
+            try await site.shell(a, "! grep -rs YW5uYTpzZWNyZXQ \(a.mesh.state)")
+        }
+    }
+}
