@@ -230,6 +230,10 @@ package struct Deployment {
             // The domain remembers a job's run beyond a stop, since a move of its data stops it too.
             if isStopped, old?.restart != .always, old?.schedule.isSet == false { turn += 1 }
         }
+        // A database may say `restart: "no"`, too, and has to run wherever its data goes.
+        if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
+            workload.spec.job.isDeclared = false
+        }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
         let isOrphan = scope == .domain && orphans.contains(workload.spec.workload)
