@@ -15,20 +15,25 @@ extension PeerLink: TurnHandler {
             return false
         }
         let isSmall = bytes.readableBytes <= Session.coalescedBytesMaximum
+        if !isSmall { socket?.adjustPace() }
         if isSmall || (waiting.isEmpty && !isOutputFull) {
             var rest = bytes
-            guard seal(&rest, bytes.readableBytes, on: stream) else { return true }
+            guard seal(&rest, pace.isSlow ? pace.turnBytes : bytes.readableBytes, on: stream) else {
+                return true
+            }
             if rest.readableBytes == 0 {
-                guard isOutputFull else { return true }
+                guard isBackedUp else { return true }
                 stream.isBlocked = true
                 wait(stream)
                 return false
             }
-            // No credit for the rest: it comes with a CREDIT frame.
+            // Without credit the rest waits for a CREDIT frame.
             stream.queue = rest
+            if (session?.sendCredit(on: id) ?? 0) > 0 { wait(stream) }
         } else {
             stream.queue = bytes
-            wait(stream)
+            // Once between two turns of the line, which would starve otherwise.
+            wait(stream, isFirst: pace.isSlow && stream.wentFirstAt != turnsInLine)
         }
         stream.isBlocked = true
         return false
@@ -40,7 +45,7 @@ extension PeerLink: TurnHandler {
     /// - Parameter port: the callee's, where it isn't the one that was asked; nil until it has been named.
     package func writeDatagram(_ bytes: ByteBuffer, on id: StreamID, port: UInt16? = nil) {
         guard let stream = streams[id] else { return }
-        guard waiting.isEmpty || !stream.datagrams.isEmpty, !isOutputFull, stream.datagrams.isEmpty else {
+        guard waiting.isEmpty || !stream.datagrams.isEmpty, !isBackedUp, stream.datagrams.isEmpty else {
             if stream.datagrams.count >= Limits.waitingDatagramsMaximum {
                 stream.datagrams.removeFirst()
                 tally.datagramsDropped &+= 1
@@ -56,14 +61,30 @@ extension PeerLink: TurnHandler {
     /// Something is to be sent as soon as there is room.
     var hasWaiting: Bool { !waiting.isEmpty || !stateMessages.isEmpty }
 
-    var isOutputFull: Bool {
+    private var pace: LinkPace { socket?.pace ?? LinkPace() }
+
+    /// Even small payloads and datagrams have to wait.
+    private var isBackedUp: Bool {
         output.readableBytes >= PeerLink.outputBytesMaximum || socket?.hasRoom != true
     }
 
-    func wait(_ stream: LinkStream) {
+    /// The bytes of large payloads, or of a state's messages, that one flush may have.
+    private var flushBytesMaximum: Int { pace.isSlow ? pace.turnBytes : PeerLink.outputBytesMaximum }
+
+    var isOutputFull: Bool {
+        isBackedUp || socket?.hasTurnQueued == true || output.readableBytes >= flushBytesMaximum
+    }
+
+    func wait(_ stream: LinkStream, isFirst: Bool = false) {
         guard !stream.isWaiting else { return }
         stream.isWaiting = true
-        waiting.append(stream)
+        stream.isFirst = isFirst
+        if isFirst {
+            stream.wentFirstAt = turnsInLine
+            waiting.prepend(stream)
+        } else {
+            waiting.append(stream)
+        }
         scheduleFlush()
     }
 
@@ -77,6 +98,7 @@ extension PeerLink: TurnHandler {
         while turns > 0, !isOutputFull, phase == .established, let stream = waiting.popFirst() {
             turns -= 1
             stream.isWaiting = false
+            if !stream.isFirst { turnsInLine += 1 }
             guard !stream.isGone else { continue }
             if serve(stream) { turns += 1 }
         }
@@ -85,13 +107,14 @@ extension PeerLink: TurnHandler {
 
     /// Gives a stream one turn. True where the stream has more to send, and has gone to the end of the line.
     private func serve(_ stream: LinkStream) -> Bool {
-        while let datagram = stream.datagrams.first, !isOutputFull {
+        while let datagram = stream.datagrams.first, !isBackedUp {
             stream.datagrams.removeFirst()
             guard sealDatagram(datagram.bytes, datagram.port, on: stream) else { return false }
         }
         if var rest = stream.queue {
             stream.queue = nil
-            guard seal(&rest, PeerLink.turnBytes, on: stream) else { return false }
+            socket?.adjustPace()
+            guard seal(&rest, pace.turnBytes, on: stream) else { return false }
             if rest.readableBytes > 0 { stream.queue = rest }
         }
         if !stream.isEmpty {
@@ -140,9 +163,10 @@ extension PeerLink: TurnHandler {
 
     /// Gives the session as much as there is room for.
     private func serveState() {
-        while stateBytesGiven < PeerLink.outputBytesMaximum, !isOutputFull, phase == .established,
+        while stateBytesGiven < flushBytesMaximum, !isOutputFull, phase == .established,
             let message = stateMessages.popFirst()
         {
+            if message.count > Session.coalescedBytesMaximum { socket?.adjustPace() }
             stateBytes -= message.count
             stateBytesGiven += message.count
             session?.send(.state(message))

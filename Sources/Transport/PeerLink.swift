@@ -18,9 +18,9 @@
 //   Back-pressure and fairness. No more than `outputBytesMaximum` waits here and in the socket's object; beyond
 //   that, `write` keeps the bytes in the stream and says false. Small payloads (those that share a
 //   record) are never kept waiting by large ones: they go into the next record, whatever waits. Streams
-//   with large payloads take turns of `turnBytes` each. TCP_NOTSENT_LOWAT keeps the kernel from queueing
-//   more than it can send soon, so that a small request waits behind a bulk stream's next few records
-//   only.
+//   with large payloads take turns. TCP_NOTSENT_LOWAT keeps the kernel from queueing more than it can send
+//   soon, so that a small request waits behind a bulk stream's next few records only. On a slow link turns are
+//   shorter (`LinkPace`), only one is sealed at a time, and a stream that begins to wait goes first.
 //
 //   Messages of a workload's state are control frames, and may be 100 MB in one turn: they wait here for room, in their
 //   order, while other control frames go past them.
@@ -136,6 +136,8 @@ package final class PeerLink {
     /// Streams that have something to send, and credit, but no room in the output.
     var waiting = CircularBuffer<LinkStream>()
     var isServingWaiting = false
+    /// Counts the turns of streams that have waited in line.
+    var turnsInLine: UInt64 = 0
     /// Messages of the workload's state that wait for room in the output; their bytes, and what went into it since the last
     /// flush.
     var stateMessages = CircularBuffer<[UInt8]>()
@@ -169,10 +171,8 @@ package final class PeerLink {
     static let outputBytesMaximum = 128 << 10
     /// `write` takes more again below this.
     static let outputBytesLow = 32 << 10
-    /// A bulk stream's turn. It fits into one record, and that into one of the kernel's largest packets; 64 KiB would need two of each.
-    static let turnBytes = 65_000
     /// The best size of a large `write`.
-    package static let writeBytes = 4 * turnBytes
+    package static let writeBytes = 4 * LinkPace.turnBytesMaximum
     /// Buffers above this are given back when idle.
     static let retainedBytes = 32 << 10
 
@@ -184,6 +184,9 @@ package final class PeerLink {
 
     /// The newest measurement.
     package var roundTrip: MonotonicTime.Duration? { session?.roundTrip }
+
+    /// Whether the link loses packets, and the kernel has refused BBR for it.
+    package var lacksBBR: Bool { socket?.isBBRRefused == true }
 
     /// Whether the session's keys depend on ML-KEM, too.
     package var isHybrid: Bool { session?.isHybrid == true }
@@ -211,10 +214,12 @@ package final class PeerLink {
 
     /// Measures a round trip through the session: `answered` gets it, or nil where the link ends before, or
     /// too many are on their way already.
-    package func ping(_ answered: @escaping (MonotonicTime.Duration?) -> Void) {
+    ///
+    /// - Parameter isLarge: full packets go ahead of the ping and of its answer.
+    package func ping(isLarge: Bool = false, _ answered: @escaping (MonotonicTime.Duration?) -> Void) {
         let now = MonotonicTime.current()
         guard phase == .established, pings.count < Limits.linkPingsMaximum,
-            let number = session?.ping(at: now)
+            let number = session?.ping(at: now, isLarge: isLarge)
         else { return answered(nil) }
         pings[number] = LinkPing(sent: now, answered: answered)
         // Not at the end of the turn, whose other work would count as round-trip time.
@@ -340,6 +345,9 @@ final class LinkStream {
     /// `write` said false.
     var isBlocked = false
     var isWaiting = false
+    /// The link's `turnsInLine` when the stream last went first.
+    var wentFirstAt: UInt64?
+    var isFirst = false
     var isTouched = false
     var isGone = false
 

@@ -16,6 +16,7 @@
 #include "multicast.h"
 #include "namespace_probe.h"
 #include "namespaces.h"
+#include "pace.h"
 #include "processes.h"
 #include "published.h"
 #include "peer_process.h"

@@ -56,6 +56,11 @@ struct Ping: Command {
                 reports[index].add(result)
             }
         }
+        let reached: [Int] = reports.indices.filter { reports[$0].isReached }
+        let large = AdminClient.ask(
+            reached.map { (askers[$0].0.socket, .post("/ping/large", Array(askers[$0].1.utf8))) },
+            timeout: Ping.timeout)
+        for (index, result) in zip(reached, large) { reports[index].addLarge(result) }
         reports.removeAll { $0.isOutsider && from == nil }
         guard !reports.isEmpty else {
             throw CommandError(

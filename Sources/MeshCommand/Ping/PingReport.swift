@@ -11,6 +11,8 @@ struct PingReport {
     private var told = JSON.null
     private var failure: String?
     private var roundTrips: [Int] = []
+    /// Small pings were answered, and 4 kB of them weren't.
+    private var losesLargePackets = false
     private(set) var isOutsider = false
 
     init(_ instance: Instance, _ target: String) {
@@ -31,7 +33,15 @@ struct PingReport {
         }
     }
 
-    var isReached: Bool { failure == nil && told["session"] != .null && !roundTrips.isEmpty }
+    /// A sidecar of an earlier release doesn't know the request.
+    mutating func addLarge(_ result: Result<AdminAnswer, AdminFailure>) {
+        guard case .success(let answer) = result, answer.isOK else { return }
+        losesLargePackets = answer.json?["answered"].bool == false
+    }
+
+    var isReached: Bool {
+        failure == nil && !losesLargePackets && told["session"] != .null && !roundTrips.isEmpty
+    }
 
     private var isPermitted: Bool {
         (told["verdicts"].list + told["accepts"].list).contains { $0["verdict"].text != "deny" }
@@ -109,6 +119,11 @@ struct PingReport {
     }
 
     private var unreached: String {
+        guard !losesLargePackets else {
+            return "small packets arrive, and large ones don't: an MTU black hole on the way to "
+                + "\(told["endpoint"].text ?? "?"); as root on both hosts: sysctl -w net.ipv4.tcp_mtu_probing=1, "
+                + "or lower their devices' MTU"
+        }
         guard told["session"] == .null else {
             return "no answer in the session; \(told["state"].text ?? "?")"
         }
@@ -138,6 +153,7 @@ struct PingReport {
         told.isObject
             ? told.adding([
                 "instance": .text(instance.id), "reached": .bool(isReached),
+                "loses_large_packets": .bool(losesLargePackets),
                 "round_trips_us": .list(roundTrips.map(JSON.number)),
             ])
             : .object([

@@ -18,6 +18,7 @@
 import CLinuxShims
 import Glibc
 import Primitives
+import SidecarProtocol
 import SystemIO
 import Transport
 
@@ -80,6 +81,7 @@ private struct SplicerLoop {
         var held = 0
         var hasEnded = false
         var isOver = false
+        var pace = SocketPace()
 
         init(from: Int32, to: Int32) {
             self.from = from
@@ -222,6 +224,7 @@ private struct SplicerLoop {
                 }
             }
             if direction.held > 0, let pipe = direction.pipe {
+                if direction.held >= LinkPace.turnBytesMinimum { direction.pace.adjust(direction.to) }
                 let count = mesh_splice(pipe.out, direction.to, direction.held)
                 if count > 0 {
                     direction.held -= count

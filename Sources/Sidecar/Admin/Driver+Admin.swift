@@ -15,6 +15,7 @@ extension Driver {
     func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
         switch (request.method, request.path) {
         case (.post, "/ping"): ping(request.body, answer)
+        case (.post, "/ping/large"): pingLarge(request.body, answer)
         case (.post, "/drill"): startDrill(request.body, answer)
         case (.get, "/replace"): describeReplacement(answer)
         case (.post, "/replace"): answer(replace(request.body))
@@ -40,7 +41,7 @@ extension Driver {
         case (.post, "/readiness"): return takeReadiness(request.body)
         case (.post, "/shutdown"): return shutDown()
         case (.get, "/reload"), (.get, "/shutdown"), (.get, "/renew"), (.get, "/ping"), (.get, "/drill"),
-            (.get, "/readiness"):
+            (.get, "/readiness"), (.get, "/ping/large"):
             return .text(405, "\(request.path) takes POST")
         case (.post, "/live"), (.post, "/ready"), (.post, "/metrics"), (.post, "/flows"),
             (.post, "/config"), (.post, "/status"), (.post, "/identity"), (.post, "/certificates"):

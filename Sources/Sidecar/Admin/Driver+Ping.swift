@@ -1,4 +1,5 @@
-// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it.
+// `POST /ping`: the sidecar's view of another workload, and the round-trip time to it. `POST /ping/large`: whether
+// full packets arrive.
 
 import Identity
 import NIOCore
@@ -12,11 +13,7 @@ import Workloads
 extension Driver {
     /// - Parameter body: `namespace/name`.
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        let text = String(decoding: body, as: UTF8.self)
-        let parts = text.split(separator: "/").map(String.init)
-        guard parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) else {
-            return answer(.text(400, "\"\(text.prefix(80))\" isn't namespace/name"))
-        }
+        guard let name = Driver.name(in: body, answer) else { return }
         guard stage == .ready, let view = core.view(of: name, at: Now.current()) else {
             return answer(.text(409, "\(workload) can't ping \(name): it is itself, or isn't ready"))
         }
@@ -25,6 +22,24 @@ extension Driver {
         }
         feed(.wanted(name))
         awaitSession(with: name, until: .now() + Driver.pingTimeout, answer)
+    }
+
+    /// - Parameter body: `namespace/name` of a workload with which there is a session.
+    func pingLarge(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
+        guard let name = Driver.name(in: body, answer) else { return }
+        guard let id = core.view(of: name, at: Now.current())?.session?.link, let link = links[id] else {
+            return answer(.text(409, "\(workload) has no session with \(name)"))
+        }
+        ping(link, isLarge: true) { roundTrip in answer(.json { $0.member("answered", roundTrip != nil) }) }
+    }
+
+    /// Refuses a body that is no name.
+    private static func name(in body: [UInt8], _ answer: (AdminResponse) -> Void) -> WorkloadName? {
+        let text = String(decoding: body, as: UTF8.self)
+        let parts = text.split(separator: "/").map(String.init)
+        if parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) { return name }
+        answer(.text(400, "\"\(text.prefix(80))\" isn't namespace/name"))
+        return nil
     }
 
     private static let pingTimeout = TimeAmount.seconds(4)
@@ -52,15 +67,22 @@ extension Driver {
         }
         // The other instances aren't awaited: their results appear in later answers.
         for other in view?.instances ?? [] where other.link != id { links[other.link]?.ping { _ in } }
+        ping(link, isLarge: false) { [unowned self] in answer(pingAnswer(name, roundTrip: $0)) }
+    }
+
+    /// - Parameter answered: is called once; with nil if no answer has come in time.
+    private func ping(
+        _ link: PeerLink, isLarge: Bool, _ answered: @escaping (MonotonicTime.Duration?) -> Void
+    ) {
         var isAnswered = false
-        let finish = { [unowned self] (roundTrip: MonotonicTime.Duration?) in
+        let finish = { (roundTrip: MonotonicTime.Duration?) in
             guard !isAnswered else { return }
             isAnswered = true
-            answer(pingAnswer(name, roundTrip: roundTrip))
+            answered(roundTrip)
         }
-        link.ping(finish)
+        link.ping(isLarge: isLarge, finish)
         let bound = NIOLoopBound(finish, eventLoop: loop)
-        loop.scheduleTask(in: Driver.pongTimeout) { bound.value(nil) }
+        loop.scheduleTask(in: isLarge ? Driver.pingTimeout : Driver.pongTimeout) { bound.value(nil) }
     }
 
     private func pingAnswer(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {

@@ -88,6 +88,7 @@ extension Driver {
         if peer.state == "connected" { json.member("path", peer.path.rawValue) }
         json.member("obstacle", peer.obstacle)
         json.member("flows", peer.flows)
+        if link?.lacksBBR == true { json.member("lacks_bbr", true) }
         if let roundTrip = link?.roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
     }
 

@@ -111,8 +111,17 @@ extension Session {
 
     /// Asks the peer for an answer with the same number, `SessionEvent.answered`. Nil before the session
     /// is established.
-    package func ping(at now: MonotonicTime) -> UInt64? {
-        isEstablished ? appendPing(at: now) : nil
+    ///
+    /// - Parameter isLarge: 4 kB of further pings go ahead, whose answers fill packets on the way back, too. Release 0.1.0
+    ///   refuses one long ping.
+    package func ping(at now: MonotonicTime, isLarge: Bool = false) -> UInt64? {
+        guard isEstablished else { return nil }
+        // No measurement has the number 0.
+        let filler = [UInt8](repeating: 0, count: 8)
+        for _ in 0..<(isLarge ? 4_096 / (FrameHeader.byteCount + filler.count) : 0) {
+            pending.append(.ping, StreamID(number: 0), filler)
+        }
+        return appendPing(at: now)
     }
 
     @discardableResult

@@ -6,13 +6,14 @@ import Glibc
 import Identity
 import NIOCore
 import Primitives
+import SidecarProtocol
 import SystemIO
 
 /// The owner of the session on a `LinkSocket`.
 protocol LinkSocketHandler: AnyObject {
     /// The bytes are gone when this returns: their storage is used for the next read.
     func socketRead(_ bytes: inout ByteBuffer)
-    /// There is room again after `hasRoom` was false.
+    /// There is room again after `hasRoom` was false, or `hasTurnQueued` true.
     func socketHasRoom()
     /// The last call, once, and never from inside a call to the socket.
     func socketClosed(_ socket: LinkSocket, _ why: String)
@@ -30,7 +31,10 @@ final class LinkSocket: SocketHandler {
     private(set) var unsentByteCount = 0
     /// False from `outputBytesMaximum` unsent bytes on, until no more than `outputBytesLow` are left.
     private(set) var hasRoom = true
+    /// On a slow link: the kernel has a turn that it hasn't sent yet. It would add far more to its last packet.
+    private(set) var hasTurnQueued = false
     private var awaitsRoom = false
+    private var pacing = SocketPace()
     /// Nothing is written any more: a FIN follows what is unsent.
     private var isFinished = false
 
@@ -50,7 +54,7 @@ final class LinkSocket: SocketHandler {
         guard !isLocal else { return }
         // A connection works without each of these options.
         Socket.set(.noDelay, on: descriptor)
-        Socket.set(.tcp(LinkSocket.notSentLowWater), to: 128 << 10, on: descriptor)
+        Socket.set(.tcp(SocketPace.notSentLowWater), to: 128 << 10, on: descriptor)
         // Of Linux 6.15. Without it TCP doubles its waits up to 120 s.
         Socket.set(
             .tcp(LinkSocket.retransmissionMaximum), to: Int32(Limits.retransmissionDuration.milliseconds),
@@ -62,8 +66,7 @@ final class LinkSocket: SocketHandler {
         for other in lent + borrowed { Glibc.close(other) }
     }
 
-    /// TCP_NOTSENT_LOWAT and TCP_RTO_MAX_MS, which glibc's module doesn't show.
-    private static let notSentLowWater: Int32 = 25
+    /// TCP_RTO_MAX_MS, which glibc's module doesn't show.
     static let retransmissionMaximum: Int32 = 44
 
     /// Watches the socket from now on.
@@ -142,11 +145,18 @@ final class LinkSocket: SocketHandler {
 
     // MARK: Writing
 
+    var pace: LinkPace { pacing.pace }
+    var isBBRRefused: Bool { pacing.isBBRRefused }
+
+    /// Called before large payloads are sealed.
+    func adjustPace() { if !isLocal, descriptor >= 0 { pacing.adjust(descriptor) } }
+
     func write(_ bytes: ByteBuffer) {
         guard descriptor >= 0, !isFinished else { return }
+        let isBehindOthers: Bool = awaitsRoom && !unsent.isEmpty
         unsent.append(bytes)
         unsentByteCount += bytes.readableBytes
-        if awaitsRoom { tellRoom() } else { flush() }
+        if isBehindOthers { tellRoom() } else { flush() }
     }
 
     /// Bytes that the kernel doesn't take now are sent once it reports room.
@@ -160,7 +170,14 @@ final class LinkSocket: SocketHandler {
         // A failure is found by reading, after what the peer has said last.
         if count < 0 { unsent = [] }
         unsentByteCount = unsent.isEmpty ? 0 : unsentByteCount - count
-        if awaitsRoom != (!unsent.isEmpty && !isResting) {
+        let hadTurnQueued: Bool = hasTurnQueued
+        hasTurnQueued =
+            pace.isSlow
+            && (!unsent.isEmpty
+                || (hadTurnQueued || count > Session.coalescedBytesMaximum)
+                    && Poll.events(of: .output(descriptor)) == 0)
+        if hadTurnQueued, !hasTurnQueued { user?.socketHasRoom() }
+        if awaitsRoom != ((!unsent.isEmpty || hasTurnQueued) && !isResting) {
             awaitsRoom.toggle()
             events.change(
                 descriptor, to: awaitsRoom ? SocketEvents.input | SocketEvents.output : SocketEvents.input)

@@ -38,6 +38,16 @@ import Testing
         #expect(json["reached"].bool == true && json["round_trips_us"].list.count == 3)
     }
 
+    @Test("a path that carries small pings and no large one is an MTU black hole")
+    func blackHole() throws {
+        let reply = PingTests.reached.replacingOccurrences(of: "VERDICT", with: "allow")
+        let mesh = FakeMesh()
+        mesh.start(
+            "default/client", ["/ping": .init(200, reply), "/ping/large": .init(200, #"{"answered":false}"#)])
+        let answer = try mesh.answer(["ping", "web"])
+        #expect(answer.exitCode == 1 && answer.text.contains("MTU black hole"), "\(answer.text)")
+    }
+
     @Test("each instance is shown, and why one takes no flows")
     func instances() throws {
         let reply = PingTests.reached.replacingOccurrences(of: "VERDICT", with: "allow")

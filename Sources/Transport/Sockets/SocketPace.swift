@@ -1,0 +1,39 @@
+// Applies a `LinkPace` to a TCP socket.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+import SystemIO
+
+package struct SocketPace {
+    private(set) var pace = LinkPace()
+    /// The connection has wanted BBR, and the kernel has it only for root, or hasn't loaded it.
+    private(set) var isBBRRefused = false
+
+    /// TCP_NOTSENT_LOWAT, which glibc's module doesn't show.
+    static let notSentLowWater: Int32 = 25
+
+    package init() {}
+
+    /// Called before large payloads are sent. A connection works without each of the options.
+    package mutating func adjust(_ socket: Int32) {
+        let now = MonotonicTime.current()
+        var path = mesh_path()
+        guard pace.isDue(at: now), mesh_read_path(socket, &path) == 0 else { return }
+        let former: LinkPace = pace
+        pace.take(
+            LinkPace.Reading(
+                windowBytes: path.window,
+                roundTrip: MonotonicTime.Duration(nanoseconds: UInt64(path.round_trip) * 1_000),
+                shortestRoundTrip: MonotonicTime.Duration(
+                    nanoseconds: UInt64(path.shortest_round_trip) * 1_000),
+                retransmissions: path.retransmissions), at: now)
+        if pace.turnBytes != former.turnBytes {
+            Socket.set(.tcp(SocketPace.notSentLowWater), to: Int32(2 * pace.turnBytes), on: socket)
+        }
+        if pace.wantsBBR, !former.wantsBBR {
+            isBBRRefused = !Socket.set(.tcp(TCP_CONGESTION), bytes: Array("bbr".utf8), on: socket)
+        }
+    }
+}
