@@ -49,6 +49,7 @@ build:
 bench: build
 	@Scripts/set-up bench
 	@Tests/Benchmarks/run
+	@Tests/Benchmarks/links
 
 fuzz:
 	@Scripts/set-up build

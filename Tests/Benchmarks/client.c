@@ -4,6 +4,9 @@
 //   client rate HOST PORT CONNECTIONS PER-SECOND SECONDS
 //       requests on a fixed timetable, so that a slow answer delays no other request; the time of an answer
 //       counts from when its request was due. Prints {"requests":…,"p50":…,"p99":…,"max":…}, in µs.
+//   client busy HOST PORT CONNECTIONS SECONDS
+//       each connection asks again as soon as it has its answer. Counting begins once all have answered, since a
+//       path may take seconds to open them. Prints {"requests":…,"rate":…}.
 //   client hold HOST PORT CONNECTIONS
 //       opens them, one request on each, prints "holding", and holds them until its input ends.
 //   client first HOST PORT SECONDS
@@ -147,6 +150,36 @@ static void rate(const char *host, const char *port, int connections, int per_se
         times[times_count / 2] / 1e3, times[times_count * 99 / 100] / 1e3, times[times_count - 1] / 1e3);
 }
 
+// MARK: busy
+
+static void busy(const char *host, const char *port, int connections, int seconds) {
+    int *descriptors = calloc(connections, sizeof *descriptors), queue = epoll_create1(EPOLL_CLOEXEC);
+    size_t *received = calloc(connections, sizeof *received), answers = 0;
+    for (int index = 0; index < connections; index++) {
+        ask(descriptors[index] = dial(host, port));
+        struct epoll_event event = {.events = EPOLLIN, .data.u32 = index};
+        epoll_ctl(queue, EPOLL_CTL_ADD, descriptors[index], &event);
+    }
+    int64_t begin = now();
+    for (int index = 0; index < connections; index++)
+        if (write(descriptors[index], request, request_length) != request_length) fail("write");
+    while (now() < begin + (int64_t)seconds * BILLION) {
+        struct epoll_event events[64];
+        int ready = epoll_wait(queue, events, 64, 100);
+        for (int event = 0; event < ready; event++) {
+            unsigned index = events[event].data.u32;
+            char bytes[4096];
+            ssize_t got = read(descriptors[index], bytes, sizeof bytes);
+            if (got <= 0) fail("read");
+            if ((received[index] += got) < answer_length) continue;
+            received[index] = 0;
+            answers++;
+            if (write(descriptors[index], request, request_length) != request_length) fail("write");
+        }
+    }
+    printf("{\"requests\":%zu,\"rate\":%.1f}\n", answers, answers * 1e9 / (now() - begin));
+}
+
 // MARK: hold, first
 
 static void hold(const char *host, const char *port, int connections) {
@@ -188,12 +221,14 @@ int main(int count, char **arguments) {
             request, sizeof request, "GET / HTTP/1.1\r\nHost: %.100s\r\n\r\n", arguments[2]);
     if (strcmp(mode, "rate") == 0 && numbers[0] > 0 && numbers[1] > 0 && numbers[2] > 0)
         rate(arguments[2], arguments[3], numbers[0], numbers[1], numbers[2]);
+    else if (strcmp(mode, "busy") == 0 && numbers[0] > 0 && numbers[1] > 0)
+        busy(arguments[2], arguments[3], numbers[0], numbers[1]);
     else if (strcmp(mode, "hold") == 0 && numbers[0] > 0)
         hold(arguments[2], arguments[3], numbers[0]);
     else if (strcmp(mode, "first") == 0 && numbers[0] > 0)
         first(arguments[2], arguments[3], numbers[0]);
     else {
-        fprintf(stderr, "usage: client rate|hold|first HOST PORT NUMBER…\n");
+        fprintf(stderr, "usage: client rate|busy|hold|first HOST PORT NUMBER…\n");
         return 64;
     }
     return 0;

@@ -76,8 +76,13 @@ class Bench:
         self.wrk(path, 1, 1)
         return self.sample(path, lambda: self.wrk(path, 1, self.seconds))
 
+    def busy(self, path):
+        """Requests on 64 connections. wrk would count the time in which they are opened."""
+        command = path.at_client(self.client, "busy", path.host, path.web_port, 64, self.seconds)
+        return json.loads(self.processes.run(command, self.seconds + 60))
+
     def requests(self, path):
-        found = self.sample(path, lambda: self.wrk(path, 64, self.seconds))
+        found = self.sample(path, lambda: self.busy(path))
         return found | {"cpu_us_per_request": found["cpu"] / max(1, found["requests"]) * 1e6}
 
     def connections4(self, path):
@@ -105,10 +110,10 @@ class Bench:
         return holder
 
     def idle(self, path):
-        alone = self.sample(path, lambda: self.wrk(path, 64, self.seconds))
+        alone = self.sample(path, lambda: self.busy(path))
         holder = self.holding(path, IDLE_FLOWS)
         try:
-            beside = self.sample(path, lambda: self.wrk(path, 64, self.seconds))
+            beside = self.sample(path, lambda: self.busy(path))
         finally:
             self.processes.end(holder)
         # The closing of so many isn't part of what follows.

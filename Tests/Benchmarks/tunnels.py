@@ -25,13 +25,17 @@ class Hosts:
         self.topology, self.name, self.tunnels = topology, name, []
         self.folder = f"{topology.folder}/{name}"
         os.mkdir(self.folder, 0o700)
-        self.holders = [self._hold(side) for side in (0, 1)]
-        self.run(0, "ip", "link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", str(self.holders[1]))
+        self.holders = [self.hold(side) for side in (0, 1)]
+        self.connect()
         for side in (0, 1):
             self.run(side, "ip", "link", "set", "lo", "up")
             self.configure(side, "wire", UNDERLAY[side])
 
-    def _hold(self, side: int) -> int:
+    def connect(self) -> None:
+        """Gives both a device `wire`."""
+        self.run(0, "ip", "link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", str(self.holders[1]))
+
+    def hold(self, side: int) -> int:
         # A /run of its own, where wireguard-go keeps its control socket.
         script = "mount -t tmpfs run /run && echo made && exec sleep infinity"
         holder = self.topology.processes.start(
@@ -63,9 +67,9 @@ class Hosts:
         return Path(self.name, self.enter(0), OVERLAY[1], 5201, 8080, lambda: self.tunnels)
 
 
-def nebula(topology: Topology) -> Path:
+def start_nebula(hosts: Hosts) -> Hosts:
     needs("nebula", "nebula-cert")
-    hosts = Hosts(topology, "nebula")
+    topology = hosts.topology
     topology.processes.run(["nebula-cert", "ca", "-name", "ca"], 30, cwd=hosts.folder)
     for side in (0, 1):
         topology.processes.run(
@@ -78,12 +82,11 @@ def nebula(topology: Topology) -> Path:
                 f"listen: {{host: {UNDERLAY[side]}, port: 4242}}\ntun: {{dev: tunnel}}\n"
                 f"firewall: {{outbound: {everything}, inbound: {everything}}}\n")
         hosts.start_tunnel(side, "nebula", "-config", f"{own}.yaml")
-    return hosts.path()
+    return hosts
 
 
-def wireguard(topology: Topology) -> Path:
+def start_wireguard(hosts: Hosts) -> Hosts:
     needs("wireguard-go", "wg")
-    hosts = Hosts(topology, "wireguard")
     keys = [
         hosts.run(side, "sh", "-c", 'umask 077; wg genkey | tee "$0" | wg pubkey', f"{hosts.folder}/{side}.key").strip()
         for side in (0, 1)
@@ -95,9 +98,9 @@ def wireguard(topology: Topology) -> Path:
             side, "wg", "set", "tunnel", "listen-port", "51820", "private-key", f"{hosts.folder}/{side}.key",
             "peer", keys[1 - side], "allowed-ips", f"{OVERLAY[1 - side]}/32", "endpoint", f"{UNDERLAY[1 - side]}:51820")
         hosts.configure(side, "tunnel", OVERLAY[side])
-    return hosts.path()
+    return hosts
 
 
-for maker in (nebula, wireguard):
-    Topology.makers[maker.__name__] = maker
+Topology.makers["nebula"] = lambda topology: start_nebula(Hosts(topology, "nebula")).path()
+Topology.makers["wireguard"] = lambda topology: start_wireguard(Hosts(topology, "wireguard")).path()
 TUNNELS = ("nebula", "wireguard")
