@@ -29,6 +29,10 @@ struct LaunchPlan {
     @Boxed var image: ImagePlan?
     /// The programs with images of their own, except the one whose image is the workload's.
     var parts: [ImagePart] = []
+    /// Whether each program with an image of its own is process 1 of a namespace.
+    var isProcessOne = false
+    /// Whether a runner starts the program again after every end.
+    var isService = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
     /// Descriptors of the caller's that the program keeps.

@@ -86,6 +86,8 @@ struct LaunchPreparation {
             to: try WorkloadRange.choose(configuration, in: owner.paths, keeps: arguments.action == .launch))
         plan.digest = owner.digest
         plan.published = published
+        plan.isProcessOne = image != nil && wantsProcessOne(configuration)
+        plan.isService = isManaged && configuration.restart == .always && !configuration.schedule.isSet
         do throws(ConfigurationError) {
             plan.flags = try arguments.overrides.flags(
                 in: configuration.workload.namespace, command: arguments.command, trustDomain: ownDomain)
@@ -95,6 +97,15 @@ struct LaunchPreparation {
             try plan.add(program, prepared)
         }
         return plan
+    }
+
+    private var isManaged: Bool { Directories.environment(MeshPaths.instanceNumberName) != nil }
+
+    /// A runner of an earlier release sets no variable, and its workloads keep init.
+    private func wantsProcessOne(_ configuration: WorkloadConfiguration) -> Bool {
+        isManaged
+            ? Directories.environment(MeshPaths.processOneName) != nil
+            : !arguments.hasInit && configuration.hasInit != true
     }
 
     /// The account that the workload runs for, and the facts known once that is decided.

@@ -54,6 +54,13 @@ package struct ProcessUsage: Hashable {
         return fields.count > 14 ? fields[11...14].compactMap { UInt64($0) }.reduce(0, +) : 0
     }
 
+    /// The number of a process's children that have ended, and wait to be reaped.
+    package static func zombies(below process: pid_t) -> Int {
+        children(of: process).count { child in
+            text("/proc/\(child)/stat").split(separator: ")").last?.hasPrefix(" Z") == true
+        }
+    }
+
     private static func children(of process: pid_t) -> [pid_t] {
         FileBytes.names(in: "/proc/\(process)/task").flatMap { thread in
             text("/proc/\(process)/task/\(thread)/children").split(separator: " ").compactMap { pid_t($0) }

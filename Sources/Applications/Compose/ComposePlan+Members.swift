@@ -131,6 +131,8 @@ extension ComposePlan {
         if own.restart != other.restart {
             joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
         }
+        // Programs of one workload share an init, or have none.
+        joined.configuration.hasInit = own.hasInit == true ? true : other.hasInit ?? own.hasInit
         joined.stopTimeout = [joined.stopTimeout, guest.stopTimeout].compactMap { $0 }.max()
         joined.limits += guest.limits.filter { limit in
             !owner.limits.contains { $0.resource == limit.resource }

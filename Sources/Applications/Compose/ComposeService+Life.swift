@@ -110,6 +110,10 @@ extension ComposeService {
         }
     }
 
+    mutating func readInit(_ value: ComposeValue) throws(FileNote) {
+        configuration.hasInit = try value.flag("init")
+    }
+
     mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
         workload.stopTimeout = try duration(value, "stop_grace_period")
     }

@@ -34,7 +34,9 @@ extension ComposeKey {
         ComposeKey("domainname", .withoutEffect(.networks)),
         ComposeKey("extends", .asWritten, "", .keys([ComposeKey("service"), ComposeKey("file")])),
         ComposeKey("profiles", .asWritten, "`--profile NAME`, or `COMPOSE_PROFILES`"),
-        ComposeKey("init", .asWritten, "there is one in any case"),
+        ComposeKey(
+            "init", .asWritten, "without it the program is [process 1](IMAGES.md#process-1)",
+            read: { (service, value) throws(FileNote) in try service.readInit(value) }),
         ComposeKey(
             "x-mesh", .asWritten,
             "keys of [a workload's own file](CONFIGURATION.md), which override the values derived from the other keys",

@@ -77,7 +77,9 @@ extension ManifestField {
             ManifestField("hostNetwork") { (_, value) throws(FileNote) in try refuseTrue(value) },
             ManifestField("hostPID") { (_, value) throws(FileNote) in try refuseTrue(value) },
             ManifestField("hostIPC") { (_, value) throws(FileNote) in try refuseTrue(value) },
-            ManifestField("shareProcessNamespace", .asWritten, "which is so in any case"),
+            ManifestField("shareProcessNamespace") { (pod, value) throws(FileNote) in
+                pod.configuration.hasInit = try value.flag("shareProcessNamespace")
+            },
             ManifestField("os", .asWritten, "", .fields([ManifestField("name")])),
             ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
                 try pod.readDeadline(value, isOfPod: true)

@@ -5,7 +5,8 @@ import Workloads
 package enum YAMLText {
     /// A config file that compiles to `configuration` again.
     package static func file(_ configuration: WorkloadConfiguration) -> String {
-        ConfigurationKey.all.map { key in
+        // Hosts of 0.2.0 read the configs of orders, and refuse a key that they don't know.
+        ConfigurationKey.all.filter { $0.name != "init" || configuration.hasInit != nil }.map { key in
             let isMadeUp = key.form == .workload && !configuration.isNamed
             return line(key, key.value(configuration))
                 + (isMadeUp ? "  # made up: it may call, but not serve\n" : "\n")

@@ -48,7 +48,25 @@ package struct DeviceCatalog {
             }
         }
         edits.links += DeviceCatalog.libraryLinks(of: edits.readOnlyMounts)
+        DeviceCatalog.linkSystemLibraries(&edits)
         return edits
+    }
+
+    /// In LD_LIBRARY_PATH a directory of the system would come before a program's own libraries. So a directory of links to the
+    /// driver's files stands there in its place.
+    private static func linkSystemLibraries(_ edits: inout DeviceEdits) {
+        let linked = "/usr/lib/mesh-devices"
+        let systems: [String] = edits.libraryDirectories.filter {
+            $0.hasSuffix("-linux-gnu") || ["/lib", "/lib64", "/usr/lib", "/usr/lib64"].contains($0)
+        }
+        guard !systems.isEmpty else { return }
+        edits.libraryDirectories = edits.libraryDirectories.filter { !systems.contains($0) } + [linked]
+        for path in (edits.readOnlyMounts + edits.links).map(\.target) {
+            guard let slash = path.lastIndex(of: "/"), systems.contains(String(path[..<slash])) else {
+                continue
+            }
+            edits.links.append(DeviceEdits.Mount(path, at: linked + path[slash...]))
+        }
     }
 
     /// The name `all` means every device of a kind, unless a device has that name.

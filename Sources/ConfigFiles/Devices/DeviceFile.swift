@@ -75,8 +75,7 @@ struct DeviceFile {
                 edits.links.append(.init(parts[0], at: place))
             }
         } else if words.contains("update-ldcache") {
-            // In LD_LIBRARY_PATH the system's own directory would come before a program's own libraries.
-            edits.libraryDirectories += values(of: "--folder").filter { !$0.hasSuffix("-linux-gnu") }
+            edits.libraryDirectories += values(of: "--folder")
         } else if !words.contains(where: needless.contains) {
             edits.notes.append("the device's hook \(hook["path"]?.text ?? "without a path") isn't run")
         }

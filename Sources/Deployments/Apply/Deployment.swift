@@ -235,23 +235,47 @@ package struct Deployment {
             workload.spec.job.isDeclared = false
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
+        if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty,
+            try !keepsInit(old, in: scope)
+        {
+            workload.spec.hasInit = false
+        }
         let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
         let isOrphan = scope == .domain && orphans.contains(workload.spec.workload)
         var spec = workload.spec(continuing: change.needsStart ? nil : old)
-        if scope == .domain, change.needsStart { spec = try spec.salted() }
+        // `init` is no part of the version, so the salt makes the new one.
+        let hasOtherInit: Bool = old.map { $0.isProcessOne != spec.isProcessOne } ?? false
+        if scope == .domain || hasOtherInit, change.needsStart { spec = try spec.salted() }
         var step = Step(
             scope: scope, spec: spec, turn: turn, change: change,
             isSame: change == .none && !isStopped && !isOrphan && old?.placement == workload.spec.placement
                 && old?.mounts == workload.spec.mounts)
         step.hasNewFacts =
             old?.appliedSource != spec.appliedSource || old?.imageOrigins != spec.imageOrigins
-            || old?.job != spec.job
+            || old?.job != spec.job || old?.hasInit != spec.hasInit
         step.wasDown = old == nil || isStopped
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         if let old, change.needsStart, !step.isPortRelay { step.fallback = try fallback(of: step, to: old) }
         // A member that is down has nothing to wait for, and may be what the others need to become ready.
         if step.fallback != nil { step.set = applied.compose?.parallelSet }
         return step
+    }
+
+    /// A service that an earlier release began keeps init unless it fails to start, as one with s6-overlay does.
+    private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) throws -> Bool {
+        guard let former, former.hasInit == nil, former.typed?.images.isEmpty != true else { return false }
+        guard !former.job.isDeclared, !former.schedule.isSet, let view = try hosts[scope]?.view() else {
+            return true
+        }
+        let progress: Progress = view.progress(of: former.workload, in: scope)
+        guard progress.running.isEmpty, progress.former.isEmpty, progress.waitReason == nil else {
+            return true
+        }
+        if case .failed = progress.state { return false }
+        // Between two failures an instance is only starting.
+        return !view.answers(to: former.workload).contains {
+            $0.isStarting || ($0.refusal?.kind ?? .obstacle) != .obstacle
+        }
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.

@@ -69,6 +69,10 @@ extension AppliedWorkload {
         spec.job.isDeclared =
             configuration.restart == .never && !configuration.isServer(configuration.placement)
         spec.keepsLog = configuration.log == nil
+        // The order has `init` beside the config, which hosts of 0.2.0 read too.
+        var configuration: WorkloadConfiguration = configuration
+        if !configuration.images.isEmpty { spec.hasInit = configuration.hasInit }
+        configuration.hasInit = nil
         self.init(spec: spec, configuration: configuration, generatedVolumes: [])
     }
 
@@ -98,6 +102,7 @@ extension AppliedWorkload {
         launch.preparation = spec.preparation
         launch.files = spec.files
         launch.environment += spec.projectDirectories.map(\.digest)
+        launch.environment += spec.isProcessOne ? [MeshPaths.processOneName] : []
         return launch.version(turn: spec.schedule.isSet ? 1 : 0)
     }
 }

@@ -19,6 +19,8 @@ package struct LaunchArguments: Equatable, Sendable {
     package var joins = false
     /// The program's changes to an image's files persist to its next start.
     package var keepsChanges = false
+    /// The program of an image runs below init, and not as process 1.
+    package var hasInit = false
     package var logsToStandardError = false
     /// `mesh forward` hands the published sockets over by standard input.
     package var forwards = false
@@ -113,6 +115,7 @@ package struct LaunchArguments: Equatable, Sendable {
         "--dry-run": { $0.action = .dryRun },
         "--print-config": { $0.action = .printConfiguration },
         "--forward": { $0.forwards = true },
+        "--init": { $0.hasInit = true },
         "--join": { $0.joins = true },
         "--keep-changes": { $0.keepsChanges = true },
         "--log-stderr": { $0.logsToStandardError = true },

@@ -53,6 +53,8 @@ struct ImageMounts {
         ImageMounts.mountControlGroups()
         try mountDevices(devices)
         for tree in held { try attach(tree) }
+        // Images leave this link to the engine. One that has its own file keeps it.
+        symlink("/proc/mounts", "/etc/mtab")
         // Deeper volumes are mounted later.
         for volume in image.volumes {
             if let tree = volumes[volume.target] { try attach(tree) } else { try mountMemory(volume) }

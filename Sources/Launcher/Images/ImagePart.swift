@@ -4,10 +4,10 @@
 //
 //   init ─ fork ─► maker: its own copy of the host's mounts, and of them the image's tree, as ImageMounts makes it
 //        ─ the workload's user namespace ─► maker: enters it, and copies the mounts there, where they are locked
-//        ◄─ that copy ─
+//        ◄─ the mounts, and that copy ─
 //
-//   The maker ends, and init keeps the copy for every run of the program. Network, list of processes and host's name are
-//   the workload's.
+//   The maker ends, and init keeps both for every run of the program. A run as process 1 makes its own copy
+//   (`ProgramNamespace`). Network and host's name are the workload's.
 
 import CLinuxShims
 import Glibc
@@ -75,10 +75,10 @@ struct ImagePartMaker {
             guard case .packet(let packet) = Packet.receive(from: channel),
                 let user = packet.descriptors.first
             else { _exit(ExitCode.ownFailure) }
+            let unlocked: Int32 = try ProgramNamespace.own("mnt")
             try checked(mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "can't enter the workload")
             try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't copy the mounts")
-            let mounts = try checked(open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC), "can't open the mounts")
-            Packet.send([0], descriptors: [mounts], to: channel)
+            Packet.send([0], descriptors: [try ProgramNamespace.own("mnt"), unlocked], to: channel)
             _exit(0)
         } catch {
             Packet.send(Array("\(part.name): \(error)".utf8), to: channel)
@@ -87,8 +87,8 @@ struct ImagePartMaker {
     }
 
     /// - Parameter user: the workload's user namespace.
-    /// - Returns: the program's mount namespace.
-    func finish(in user: Int32) throws(LaunchFailure) -> Int32 {
+    /// - Returns: the program's mount namespaces in B and in A.
+    func finish(in user: Int32) throws(LaunchFailure) -> (locked: Int32, unlocked: Int32) {
         Packet.send([0], descriptors: [user], to: channel)
         let answer = Packet.receive(from: channel)
         close(channel)
@@ -96,9 +96,9 @@ struct ImagePartMaker {
         guard case .packet(let packet) = answer else {
             throw LaunchFailure("the files of \(part.name) can't be made", fix: "see mesh check")
         }
-        guard let mounts = packet.descriptors.first else {
+        guard packet.descriptors.count == 2 else {
             throw LaunchFailure(String(decoding: packet.bytes, as: UTF8.self), fix: "")
         }
-        return mounts
+        return (packet.descriptors[0], packet.descriptors[1])
     }
 }

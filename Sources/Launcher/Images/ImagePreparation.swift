@@ -61,9 +61,11 @@ struct ImagePreparation {
         let word =
             command.first ?? SystemText(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
         let identity = try IdentityPlan.ofImage(account, user: user, hasOneOwner: stored.hasOneOwner)
+        // The primary group is among the others, as after a login: a setgid program could shed it otherwise.
+        let groups: [UInt32] = [user.groupID] + (user.groups + devices.groups).filter { $0 != user.groupID }
         let rights = ImageRights(
             user: user, capabilities: settings.capabilityBits, isAlone: identity.writer == .anybody,
-            groups: devices.keepsGroups ? nil : user.groups + devices.groups)
+            groups: devices.keepsGroups ? nil : groups)
         return Prepared(
             image: ImagePlan(
                 stored: stored, program: program, hostName: hostName, rights: rights,

@@ -40,7 +40,7 @@ struct MountSetup {
                         fix: { $0 == ENOSYS ? "use a kernel of 5.2 or later" : "" })
                 ))
         }
-        try mountProcesses()
+        try MountSetup.mountProcesses { ProcessIDs.begin(launcher: launcher) }
         let hasOwnDevices = MountSetup.mountDevices()
         for directory in masks.directories { try MountSetup.mask(directory) }
         for file in masks.files {
@@ -55,13 +55,14 @@ struct MountSetup {
 
     // MARK: /proc and /sys
 
-    private func mountProcesses() throws(LaunchFailure) {
+    /// - Parameter whileWritable: runs before /proc/sys becomes read-only.
+    static func mountProcesses(whileWritable: () -> Void = {}) throws(LaunchFailure) {
         let flags = MountFlag.noSetUserID | MountFlag.noDevices | MountFlag.noExecution
         try checked(mount("proc", "/proc", "proc", flags, nil), "can't mount a fresh /proc") { _ in
             "in a container, let its own /proc be whole (docker: --security-opt systempaths=unconfined, "
                 + "podman: --security-opt unmask=ALL)"
         }
-        ProcessIDs.begin(launcher: launcher)
+        whileWritable()
         for part in MountSetup.readOnlyParts where Directories.exists("/proc/" + part) {
             let path = "/proc/" + part
             try MountSetup.mounted(mount(path, path, nil, MountFlag.bind, nil), path)

@@ -10,7 +10,12 @@ import Workloads
 /// Where the workload's programs run, as init keeps it for further ones.
 struct ExecutionContext {
     /// Descriptors of the workload's user and mount namespaces, as its first process found them.
-    let namespaces: [Int32]
+    let user: Int32
+    private let mounts: Int32
+    /// The namespace of the program that is process 1, while it runs.
+    var namespace: ProgramNamespace?
+    /// Set if each run of the program is process 1.
+    var tree: ProgramNamespace.Tree?
     let environment: WorkloadEnvironment
     let directory: SystemText?
     /// The workload has its caller's ids, and so no capability.
@@ -20,13 +25,14 @@ struct ExecutionContext {
     /// Set for programs of an image.
     let rights: ImageRights?
 
-    init(_ plan: LaunchPlan, workload: pid_t) throws(LaunchFailure) {
-        var namespaces: [Int32] = []
-        for name in ["user", "mnt"] {
+    init(_ plan: LaunchPlan, workload: pid_t, namespace: ProgramNamespace?) throws(LaunchFailure) {
+        func descriptor(_ name: String) throws(LaunchFailure) -> Int32 {
             let path = "/proc/\(workload)/ns/\(name)"
-            namespaces.append(try checked(open(path, O_RDONLY | O_CLOEXEC), "can't open \(path)"))
+            return try checked(open(path, O_RDONLY | O_CLOEXEC), "can't open \(path)")
         }
-        self.namespaces = namespaces
+        user = try descriptor("user")
+        mounts = try descriptor("mnt")
+        self.namespace = namespace
         environment = WorkloadEnvironment(plan.environment)
         directory = plan.workingDirectory
         isKept = plan.identity.isKept
@@ -36,7 +42,8 @@ struct ExecutionContext {
 
     /// The context of a program with an image of its own.
     init(_ part: ImagePart, mounts: Int32, beside first: ExecutionContext) {
-        namespaces = [first.namespaces[0], mounts]
+        user = first.user
+        self.mounts = mounts
         environment = WorkloadEnvironment(part.environment)
         directory = SystemText(part.image.program.directory)
         isKept = false
@@ -46,8 +53,8 @@ struct ExecutionContext {
 
     /// Enters the workload, with no more rights than its first process had.
     func enter() throws(LaunchFailure) {
-        for namespace in namespaces {
-            try checked(mesh_enter_namespace(namespace, 0), "can't enter the workload")
+        for descriptor in [user, namespace?.mounts ?? mounts] {
+            try checked(mesh_enter_namespace(descriptor, 0), "can't enter the workload")
         }
         guard isKept else { return }
         try checked(mesh_drop_capabilities(), "can't give up capabilities")
@@ -61,10 +68,11 @@ struct OrderedProcess {
     let streams: [Int32]
     let connection: Int32
 
-    func run() -> Never {
+    /// - Parameter isInside: the process has entered the workload's namespaces already.
+    func run(isInside: Bool = false) -> Never {
         do throws(LaunchFailure) {
             setsid()
-            try context.enter()
+            if !isInside { try context.enter() }
             try enterDirectory()
             try context.rights?.take(streams: streams)
             for (index, stream) in streams.enumerated() { dup2(stream, Int32(index)) }

@@ -29,13 +29,18 @@ struct OrderedPrograms {
 
     private let context: ExecutionContext
     /// The contexts of the workload's programs by name, if it has several.
-    private let contexts: [String: ExecutionContext]
+    private var contexts: [String: ExecutionContext]
+    /// The programs that run as process 1, by name.
+    private var firstProcesses: [String: ProcessOne] = [:]
+    /// The program whose files are the workload's.
+    private let leader: String?
     private var clients: [Client] = []
     /// The pids of the running programs, which are their session ids, too.
     private(set) var processes: Set<pid_t> = []
 
-    init(context: ExecutionContext, contexts: [String: ExecutionContext]) {
+    init(context: ExecutionContext, contexts: [String: ExecutionContext], leader: String?) {
         self.context = context
+        self.leader = leader
         self.contexts = contexts
     }
 
@@ -66,6 +71,13 @@ struct OrderedPrograms {
     /// - Returns: false where the process is none that was ordered.
     mutating func ended(_ process: pid_t, _ status: Int32) -> Bool {
         guard processes.remove(process) != nil else { return false }
+        var status: Int32 = status
+        if let (name, first) = firstProcesses.first(where: { $0.value.process == process }) {
+            status = first.status(status)
+            firstProcesses[name] = nil
+            contexts[name]?.namespace?.release()
+            contexts[name]?.namespace = nil
+        }
         for index in clients.indices where clients[index].process == process {
             clients[index].hasEnded = true
             // The client closes the connection: a close here, with a signal unread, would lose the report.
@@ -85,13 +97,10 @@ struct OrderedPrograms {
                     fix: "end some of them")
             }
             let order = try OrderedPrograms.order(in: descriptors[0])
-            let context = try self.context(of: order)
-            let child = try checked(mesh_clone(0, SIGCHLD), "can't start a process", fix: ProcessLimits.fix)
-            if child == 0 {
+            let child: pid_t = try fork(
                 OrderedProcess(
-                    order: order, context: context, streams: Array(descriptors[1...]), connection: connection
-                ).run()
-            }
+                    order: order, context: try context(of: order), streams: Array(descriptors[1...]),
+                    connection: connection))
             clients[index].process = child
             clients[index].run = order.run
             clients[index].stopSignal = order.stopSignal ?? SIGTERM
@@ -102,8 +111,29 @@ struct OrderedPrograms {
         }
     }
 
+    /// A further program joins the namespace of the program that runs, or else init's.
+    private mutating func fork(_ process: OrderedProcess) throws(LaunchFailure) -> pid_t {
+        if let name = process.order.run, name == process.order.program, let tree = process.context.tree,
+            firstProcesses[name] == nil
+        {
+            let (child, namespace) = try ProgramNamespace.start(in: tree, user: process.context.user) {
+                process.run(isInside: true)
+            }
+            firstProcesses[name] = ProcessOne(child)
+            contexts[name]?.namespace = namespace
+            return child
+        }
+        let child: pid_t =
+            if let namespace = process.context.namespace { try namespace.fork() } else {
+                try checked(mesh_clone(0, SIGCHLD), "can't start a process", fix: ProcessLimits.fix)
+            }
+        if child == 0 { process.run() }
+        return child
+    }
+
     private func context(of order: ProgramOrder) throws(LaunchFailure) -> ExecutionContext {
-        guard let program = order.program else { return context }
+        // A program without an image of its own outlives the leader's runs.
+        guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
         if let context = contexts[program] { return context }
         let names = contexts.keys.sorted().joined(separator: ", ")
         throw LaunchFailure(
@@ -142,9 +172,10 @@ struct OrderedPrograms {
         clients[index].isFollower = true
     }
 
-    private func signal(_ client: Client, _ number: Int32, toGroup: Bool) {
+    private mutating func signal(_ client: Client, _ number: Int32, toGroup: Bool) {
         guard client.process != 0, !client.hasEnded else { return }
         let number = client.isFollower && number == SIGTERM ? client.stopSignal : number
+        if let name = client.run, firstProcesses[name]?.takeDefaultAction(of: number) == true { return }
         // A process that has only just been forked leads no group yet.
         if !toGroup || kill(-client.process, number) < 0 { kill(client.process, number) }
     }

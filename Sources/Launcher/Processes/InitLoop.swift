@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SystemIO
+import Workloads
 
 struct InitLoop {
     let workload: pid_t
@@ -16,18 +17,30 @@ struct InitLoop {
     private var direct = DirectSignals()
     /// The workload has been asked to end.
     private var isEnding = false
+    /// Set if the workload's program is process 1.
+    private var processOne: ProcessOne?
+    /// When init suggests `init: true`, since process 1 hasn't ended.
+    private var advisesAt: MonotonicTime?
+    /// Until when a service that ends well has most likely put itself into the background.
+    private var detachesUntil: MonotonicTime?
+
+    /// Shorter than the default stop timeout, after which nobody is left to say it.
+    private static let adviceSeconds: UInt64 = 8
 
     init(
-        workload: pid_t, channel: Int32, program: String, context: ExecutionContext,
-        contexts: [String: ExecutionContext],
-        stopSignal: Int32, agents: AgentNotices
+        _ plan: LaunchPlan, workload: pid_t, channel: Int32, context: ExecutionContext,
+        contexts: [String: ExecutionContext], agents: AgentNotices
     ) {
         self.agents = agents
-        self.stopSignal = stopSignal
+        stopSignal = plan.stopSignal
         self.workload = workload
         self.channel = channel
-        leftBehind = OrphanedProcesses(program: program)
-        ordered = OrderedPrograms(context: context, contexts: contexts)
+        leftBehind = OrphanedProcesses(program: plan.command[0].description)
+        ordered = OrderedPrograms(
+            context: context, contexts: contexts, leader: plan.configuration.leader?.name)
+        guard context.namespace != nil else { return }
+        processOne = ProcessOne(workload)
+        if plan.isService { detachesUntil = MonotonicTime.current() + .seconds(2) }
     }
 
     mutating func run() -> Never {
@@ -35,7 +48,7 @@ struct InitLoop {
         while true {
             let listeners = agents.listeners
             var polled = ([signals, channel] + listeners + ordered.connections).map(Poll.Source.input)
-            IdlePoll.wait(for: &polled, milliseconds: -1)
+            IdlePoll.wait(for: &polled, milliseconds: advisesAt == nil ? -1 : 200)
             // Signals first: an order may be the echo of one of them.
             takeSignals(signals)
             if polled[1].isReady { takeOrder(signals) }
@@ -46,7 +59,17 @@ struct InitLoop {
                     ordered.take(from: entry.descriptor)
                 }
             }
+            advise()
         }
+    }
+
+    /// node, for one, catches SIGTERM and raises it again, which the kernel then drops.
+    private mutating func advise() {
+        guard let due = advisesAt, due <= MonotonicTime.current() else { return }
+        advisesAt = nil
+        StandardStreams.printError(
+            "\(leftBehind.program) still runs \(InitLoop.adviceSeconds) s after it was asked to end; "
+                + "if it ignores that as process 1, try init: true")
     }
 
     private mutating func takeSignals(_ descriptor: Int32) {
@@ -57,7 +80,11 @@ struct InitLoop {
             } else {
                 noteEnd(signal.number)
                 // The launcher doesn't pass on a terminal's signals.
-                if signal.code <= 0 { direct.note(signal.number, at: MonotonicTime.current().nanoseconds) }
+                if signal.code <= 0 {
+                    direct.note(signal.number, at: MonotonicTime.current().nanoseconds)
+                } else if isInOurGroup {
+                    processOne?.takeDefaultAction(of: signal.number)
+                }
             }
         }
     }
@@ -72,8 +99,15 @@ struct InitLoop {
             switch InitOrder(packet.bytes) {
             case .forward(let signal, let value):
                 noteEnd(signal)
-                if direct.consume(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup { return }
+                if signal == SIGTERM, processOne != nil, advisesAt == nil {
+                    advisesAt = MonotonicTime.current() + .seconds(InitLoop.adviceSeconds)
+                }
+                if direct.consume(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup {
+                    processOne?.takeDefaultAction(of: signal)
+                    return
+                }
                 let meant = signal == SIGTERM ? stopSignal : signal
+                guard processOne?.takeDefaultAction(of: meant) != true else { return }
                 if let value {
                     mesh_queue_signal(workload, meant, Int(value))
                 } else {
@@ -81,7 +115,7 @@ struct InitLoop {
                 }
             case .hangUp(let signal):
                 noteEnd(signal)
-                if !isInOurGroup { kill(workload, signal) }
+                if processOne?.takeDefaultAction(of: signal) != true, !isInOurGroup { kill(workload, signal) }
             case .serve: for connection in packet.descriptors { ordered.admit(connection) }
             case nil: return
             }
@@ -110,10 +144,18 @@ struct InitLoop {
             case .stopped(let signal): report(.stopped(signal: signal))
             case .continued: report(.continued)
             case .exited, .killed:
-                if status == 0, !isEnding { leftBehind.warn(besides: ordered.processes) }
-                report(.ended(waitStatus: status))
+                if status == 0, !isEnding { warnOfDaemons() }
+                report(.ended(waitStatus: processOne?.status(status) ?? status))
                 _exit(0)
             }
+        }
+    }
+
+    /// The kernel has killed all that process 1 left behind, so there only the time tells.
+    private func warnOfDaemons() {
+        guard processOne != nil else { return leftBehind.warn(besides: ordered.processes) }
+        if let until = detachesUntil, MonotonicTime.current() < until {
+            StandardStreams.printError(leftBehind.textForEarlyEnd)
         }
     }
 

@@ -52,8 +52,7 @@ struct InitialProcess {
         if let stream = plan.output.last { dup2(stream, 2) }
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
         var loop = InitLoop(
-            workload: workload, channel: channel, program: plan.command[0].description, context: context,
-            contexts: contexts, stopSignal: plan.stopSignal, agents: agents)
+            plan, workload: workload, channel: channel, context: context, contexts: contexts, agents: agents)
         loop.run()
     }
 
@@ -62,23 +61,24 @@ struct InitialProcess {
     ) throws(LaunchFailure) -> (pid_t, ExecutionContext, [String: ExecutionContext]) {
         var mapped: [Int32] = [-1, -1]
         try checked(pipe(&mapped), "pipe")
-        let flags = UInt64(MESH_NEW_USER | MESH_NEW_MOUNTS)
-        let child = try checked(mesh_clone(flags, SIGCHLD), "can't start the workload's process") {
-            $0 == ENOSPC ? "raise the sysctl user.max_user_namespaces" : ProcessLimits.fix($0)
-        }
-        if child == 0 {
+        let (child, namespace) = try fork {
             close(mapped[1])
             WorkloadProcess(plan: plan, signals: signals, channel: channel, mapped: mapped[0], start: start)
                 .run()
         }
         close(mapped[0])
         try plan.identity.writeInner(child)
-        let context = try ExecutionContext(plan, workload: child)
+        let context = try ExecutionContext(plan, workload: child, namespace: namespace)
         var contexts: [String: ExecutionContext] = [:]
-        for program in plan.configuration.programs { contexts[program.name] = context }
+        for program in plan.configuration.programs {
+            contexts[program.name] = context
+            if program.hasImage { contexts[program.name]?.tree = try tree() }
+        }
         for maker in makers {
-            let mounts = try maker.finish(in: context.namespaces[0])
-            contexts[maker.part.name] = ExecutionContext(maker.part, mounts: mounts, beside: context)
+            let (mounts, unlocked) = try maker.finish(in: context.user)
+            var own = ExecutionContext(maker.part, mounts: mounts, beside: context)
+            if plan.isProcessOne { own.tree = ProgramNamespace.Tree(maker.part.image, mounts: unlocked) }
+            contexts[maker.part.name] = own
         }
         InitName.take()
         // From here on nobody else may read this process, and its files in /proc are root's.
@@ -86,5 +86,25 @@ struct InitialProcess {
         _ = write(mapped[1], [1], 1)
         close(mapped[1])
         return (child, context, contexts)
+    }
+
+    /// Forks the workload's first process into B. With several programs that is a placeholder, and never process 1.
+    private func fork(_ body: () -> Never) throws(LaunchFailure) -> (pid_t, ProgramNamespace?) {
+        if plan.configuration.programs.isEmpty, let tree = try tree() {
+            let (child, namespace) = try ProgramNamespace.start(in: tree, user: nil, body)
+            return (child, namespace)
+        }
+        let flags = UInt64(MESH_NEW_USER | MESH_NEW_MOUNTS)
+        let child = try checked(mesh_clone(flags, SIGCHLD), "can't start the workload's process") {
+            $0 == ENOSPC ? "raise the sysctl user.max_user_namespaces" : ProcessLimits.fix($0)
+        }
+        if child == 0 { body() }
+        return (child, nil)
+    }
+
+    /// Init's own tree, if the program of the workload's image is to be process 1.
+    private func tree() throws(LaunchFailure) -> ProgramNamespace.Tree? {
+        guard plan.isProcessOne, let image = plan.image else { return nil }
+        return ProgramNamespace.Tree(image, mounts: try ProgramNamespace.own("mnt"))
     }
 }

@@ -23,7 +23,7 @@ struct OrphanedProcesses {
     ]
 
     /// The base name of the command.
-    private let program: String
+    let program: String
     /// The program is a helper that has executed another one, as `ssh-agent COMMAND` does.
     private var isWrapper = false
 
@@ -64,6 +64,12 @@ struct OrphanedProcesses {
         return
             "\(count) that \(program) left behind (\(names)) ended with it, since a workload ends with its "
             + "first process; \(advice(processes))"
+    }
+
+    /// For a service that was process 1, and has ended well at once.
+    var textForEarlyEnd: String {
+        "\(program) has ended at once, and all its processes with it; if it starts a server in the background, "
+            + "keep that in the foreground" + (OrphanedProcesses.foreground[program].map { ": \($0)" } ?? "")
     }
 
     /// A shell's background job is in the foreground already, as far as its own options go.

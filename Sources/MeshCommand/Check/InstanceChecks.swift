@@ -3,6 +3,7 @@
 import HostClient
 import HostSupport
 import Inspection
+import SystemIO
 import Workloads
 
 enum InstanceChecks {
@@ -10,7 +11,9 @@ enum InstanceChecks {
         do throws(CommandError) {
             let instances = try Instance.all(in: paths)
             if instances.isEmpty { return [.ok("workloads", "none runs")] }
-            return instances.flatMap { [certificate($0), peers($0)] + state($0) }
+            return instances.flatMap {
+                [certificate($0), peers($0)] + state($0) + lossyLinks($0) + zombies($0)
+            }
         } catch {
             return [.bad("workloads", error.what, fix: error.fix)]
         }
@@ -58,6 +61,28 @@ enum InstanceChecks {
             trouble.stops
                 ? .bad(subject, trouble.text, fix: trouble.fix)
                 : .note(subject, trouble.text, fix: trouble.fix)
+        ]
+    }
+
+    private static func lossyLinks(_ instance: Instance) -> [Finding] {
+        instance.report["peers"].list.filter { $0["lacks_bbr"].bool == true }.map {
+            .note(
+                "\(instance.workload) (\(instance.label)) link",
+                "the link to \($0["endpoint"].text ?? "a peer") loses packets, and is slow without BBR",
+                fix: "as root: modprobe tcp_bbr; later sessions use it")
+        }
+    }
+
+    /// A program that is process 1 inherits all orphans, and most programs never reap them.
+    private static func zombies(_ instance: Instance) -> [Finding] {
+        guard let process = instance.report["workload_pid"].integer.flatMap({ Int32(exactly: $0) }),
+            instance.configuration?.images.isEmpty == false,
+            case let count = ProcessUsage.zombies(below: process), count > 100
+        else { return [] }
+        return [
+            .note(
+                "\(instance.workload) (\(instance.label)) processes",
+                "its program hasn't reaped \(count) processes that have ended", fix: "try init: true")
         ]
     }
 

@@ -112,11 +112,13 @@ struct Run: ParsableCommand {
             let applied = try project(files, paths)
             for workload in applied.workloads {
                 guard
-                    let configuration = workload.configuration(ofService: InstanceName(service).workload)
+                    var configuration = workload.configuration(ofService: InstanceName(service).workload)
                         ?? workload.configuration(ofService: service)
                 else { continue }
                 try applied.compose?.refuse()
                 try ComposeNeeds(paths: paths, isFresh: false).complete([workload], among: applied.workloads)
+                let standing: WorkloadSpec? = StoredOrders.spec(of: workload.spec.workload, in: paths)
+                configuration.hasInit = workload.spec.hasInit ?? standing.map { $0.hasInit == nil }
                 return (configuration, workload.spec.directory)
             }
             guard compose.file.isEmpty else {
@@ -134,12 +136,13 @@ struct Run: ParsableCommand {
         let name = try ManagedNames.workloads(
             [service], among: StoredOrders.specs(in: runner.paths).mapValues(\.source))[0]
         guard let spec = StoredOrders.spec(of: name, in: runner.paths),
-            let configuration = spec.readConfiguration()
+            var configuration = spec.readConfiguration()
         else {
             throw CommandError(
                 "the spec of \(name) can't be read", fix: "apply its file again",
                 exitCode: OrderedRun.ownFailure)
         }
+        configuration.hasInit = !spec.isProcessOne
         return (configuration, spec.directory)
     }
 

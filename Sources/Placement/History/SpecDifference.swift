@@ -32,6 +32,9 @@ package struct SpecDifference: Hashable, Sendable {
             fixed.append("its files")
         }
         if spec.hasOtherDirectories(than: old) { fixed.append("its project files") }
+        if old.isProcessOne != spec.isProcessOne, before.images.isEmpty == after.images.isEmpty {
+            fixed.append("init")
+        }
         if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }

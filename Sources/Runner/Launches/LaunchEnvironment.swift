@@ -44,6 +44,7 @@ extension Runner {
             mounts[index].files?.path = ""
         }
         var variables: [String] = [mounts.variable].compactMap { $0 }
+        if spec.isProcessOne { variables.append("\(MeshPaths.processOneName)=1") }
         guard entry.placement.scope == .domain, case let names = spec.imageNames, !names.isEmpty else {
             return variables
         }

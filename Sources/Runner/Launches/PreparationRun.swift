@@ -54,14 +54,21 @@ struct PreparationRun {
     }
 
     /// The helper processes that a launch starts before its program.
-    private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap", "init"]
+    private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap"]
 
     /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
     static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
         children(of: process).contains { child, name in
             name == "mesh-launch" || isLauncher && name == "init"
-                ? hasBegun(below: child, isLauncher: false) : !isLauncher && !before.contains(name)
+                ? hasBegun(below: child, isLauncher: false)
+                : !isLauncher && !before.contains(name) && (name != "init" || hasExecuted(child))
         }
+    }
+
+    /// Tells an image's own `init` from a fork of mesh's, by the kernel's flag PF_FORKNOEXEC.
+    private static func hasExecuted(_ process: pid_t) -> Bool {
+        let fields: [Substring] = (FileBytes.text("/proc/\(process)/stat") ?? "").split(separator: " ")
+        return fields.count > 8 && UInt64(fields[8]).map { $0 & 0x40 == 0 } == true
     }
 
     /// Whether a program that had begun is gone, and its launcher only cleans up.

@@ -93,6 +93,13 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.stopSignal(text)
             }),
+        .single(
+            "init", \.hasInit, .atNextStart, example: "true",
+            "Whether an image's program runs below an init that reaps orphans, and not as [process 1](IMAGES.md#process-1).",
+            value: { .text($0.map { $0 ? "true" : "false" } ?? "auto") },
+            read: { (text, _) throws(ConfigurationError) in
+                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.flag(text, of: "init")
+            }),
     ]
 
     static let knownNames: [ConfigurationKey] = [

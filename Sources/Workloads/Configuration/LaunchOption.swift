@@ -12,6 +12,7 @@ package struct LaunchOption: Sendable {
 
     package static let all = [
         LaunchOption("--config", takesFile: true, "the workload's config file"),
+        LaunchOption("--init", "run the image's program below an init that reaps, and not as process 1"),
         LaunchOption("--join", "run beside another instance of this name that has another config"),
         LaunchOption("--keep-changes", "keep its changes to the image's files for its next start"),
         LaunchOption("--log-stderr", "the sidecar logs to standard error, not to its file"),

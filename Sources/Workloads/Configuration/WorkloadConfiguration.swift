@@ -132,6 +132,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var readiness: Readiness?
     /// The workload's image, and the settings that its program starts with.
     package var image = ImageSettings()
+    /// Whether programs of images run below init, and not as process 1; nil if the file doesn't say.
+    package var hasInit: Bool?
     /// The workload's aliases for others, besides their names in the mesh.
     package var names: [KnownName] = []
     package var placement = PlacementSettings()
@@ -231,6 +233,7 @@ extension WorkloadConfiguration {
         static let subscribes: UInt64 = 62
         static let limits: UInt64 = 70
         static let recordBound: UInt64 = 96
+        static let hasInit: UInt64 = 98
     }
 
     package static let schema: UInt64 = 1
@@ -279,6 +282,7 @@ extension WorkloadConfiguration {
         if restart != .always { fields[Key.restart] = .text(restart.rawValue) }
         if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
         if image != ImageSettings() { fields[Key.image] = image.item }
+        fields[Key.hasInit] = hasInit.map { .bool($0) }
         if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
         if placement != PlacementSettings() { fields[Key.placement] = placement.item }
         if limits.isSet { fields[Key.limits] = limits.item }
@@ -362,6 +366,7 @@ extension WorkloadConfiguration {
         if fields.has(Key.ends) { ends = try fields.text(Key.ends, "ends") }
         needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
         if let item = fields[Key.image] { image = try ImageSettings(item) }
+        if fields.has(Key.hasInit) { hasInit = try fields.bool(Key.hasInit, "init") }
         if fields.has(Key.names) {
             names = try fields.texts(Key.names, "names") {
                 try ConfigurationGrammar.knownName($0, namespace: workload.namespace)

@@ -75,6 +75,9 @@ extension MeshPaths {
     /// The variable that forbids a launch any other image of the same name. Orders of earlier releases allow one.
     package static let exactImageName = "MESH_IMAGE_EXACT"
 
+    /// The variable by which a runner makes an image's program process 1.
+    package static let processOneName = "MESH_PROCESS_ONE"
+
     package var volumesDirectory: String { state + "/volumes" }
     /// On the volumes' own disk, under a name that no namespace has.
     package var snapshotsDirectory: String { volumesDirectory + "/.snapshots" }

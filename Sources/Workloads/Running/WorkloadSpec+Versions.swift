@@ -28,6 +28,7 @@ extension WorkloadSpec {
         spec.job = JobSettings()
         spec.appliedSource = nil
         spec.imageOrigins = [:]
+        spec.hasInit = nil
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

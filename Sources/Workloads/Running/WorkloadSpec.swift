@@ -64,12 +64,16 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var labels: [String] = []
     /// Settings of its file that have no effect, for `mesh check`. They are no part of its version either.
     package var ignoredSettings: [ConfigurationError] = []
-    /// Like the two that follow, it is no part of the version.
+    /// Like the three that follow, it is no part of the version.
     package var job = JobSettings()
     /// Nil in specs of earlier releases.
     package var appliedSource: AppliedSource?
     /// By the images' full names. Images that an earlier release has pulled have none.
     package var imageOrigins: [String: ImageOrigin] = [:]
+    /// The key `init`, for programs of images. Nil for a service that an earlier release began, which keeps init.
+    package var hasInit: Bool?
+
+    package var isProcessOne: Bool { hasInit == false }
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, directory: String) {
         self.workload = workload
@@ -114,6 +118,7 @@ extension WorkloadSpec {
         static let job: UInt64 = 92
         static let appliedSource: UInt64 = 94
         static let imageOrigins: UInt64 = 96
+        static let hasInit: UInt64 = 98
     }
 
     package func encoded() -> [UInt8] {
@@ -139,6 +144,7 @@ extension WorkloadSpec {
         if job != JobSettings() { fields.known[Key.job] = job.item }
         fields.known[Key.appliedSource] = appliedSource?.item
         if !imageOrigins.isEmpty { fields.known[Key.imageOrigins] = .members(imageOrigins, as: \.item) }
+        fields.known[Key.hasInit] = hasInit.map { .bool($0) }
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
@@ -163,7 +169,7 @@ extension WorkloadSpec {
                 Key.health, Key.needs, Key.placement, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings, Key.mounts,
-                Key.job, Key.appliedSource, Key.imageOrigins,
+                Key.job, Key.appliedSource, Key.imageOrigins, Key.hasInit,
             ]
         ).known
         do throws(CBORError) {
@@ -196,6 +202,7 @@ extension WorkloadSpec {
             if let item = fields[Key.job] { job = try JobSettings(item) }
             if let item = fields[Key.appliedSource] { appliedSource = try AppliedSource(item) }
             imageOrigins = fields.understoodMembers(Key.imageOrigins) { try? ImageOrigin($0) }
+            if fields.has(Key.hasInit) { hasInit = fields.isTrue(Key.hasInit) }
             if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)

@@ -13,6 +13,7 @@ struct FileAndProcessTests {
                 "Builder": "clones a sibling into new namespaces",
                 "InitialProcess": "clones into new user and mount namespaces",
                 "OrderedPrograms": "clones as the init does for the main program",
+                "ProgramNamespace": "clones into a pid namespace",
             ])
     }
 

@@ -21,13 +21,14 @@ struct DeviceTests {
               env: [GPU=described, MODE=described]
               mounts:
               - {hostPath: \(library), containerPath: /opt/gpu/libcuda.so.550.78, options: [ro, nosuid, nodev, bind]}
+              - {hostPath: \(library), containerPath: /usr/lib/x86_64-linux-gnu/libcuda.so.550.78, options: [ro, bind]}
               hooks:
               - hookName: createContainer
                 path: /usr/bin/nvidia-cdi-hook
                 args: [nvidia-cdi-hook, create-symlinks, --link, "libcuda.so.1::/opt/gpu/libcuda.so"]
               - hookName: createContainer
                 path: /usr/bin/nvidia-cdi-hook
-                args: [nvidia-cdi-hook, update-ldcache, --folder, /opt/gpu]
+                args: [nvidia-cdi-hook, update-ldcache, --folder, /opt/gpu, --folder, /usr/lib/x86_64-linux-gnu]
 
             """
         let config = mesh.directory + "/config"
@@ -52,10 +53,11 @@ struct DeviceTests {
             let described = try await run(
                 "--device", "gpu=all", "--env", "MODE=own",
                 script:
-                    "stat -c %t:%T /dev/gpu0; cat $LD_LIBRARY_PATH/libcuda.so; echo $GPU $MODE; ! echo >/opt/gpu/libcuda.so"
+                    "stat -c %t:%T /dev/gpu0; cat ${LD_LIBRARY_PATH%:*}/libcuda.so ${LD_LIBRARY_PATH#*:}/libcuda.so.1; echo $GPU $MODE; ! echo >/opt/gpu/libcuda.so"
             )
             #expect(
-                described.isSuccess && described.output == "1:5\nthe driver\ndescribed own\n", "\(described)")
+                described.isSuccess && described.output == "1:5\nthe driver\nthe driver\ndescribed own\n",
+                "\(described)")
             for (flag, device, words) in [
                 ("--device", "/dev/mesh-absent", "the device /dev/mesh-absent isn't there"),
                 ("--volume", "/dev/mesh-absent:/dev/modem", "the device /dev/mesh-absent isn't there"),
