@@ -21,6 +21,8 @@ struct ProcessOne {
     private static let pauseMicroseconds: useconds_t = 2_000
     /// Readings of a program that blocks the signal and never sleeps.
     private static let readingsMaximum = 50
+    /// Readings of a program that blocks the signal and sleeps. A shell that forks without a pause passes two.
+    private static let sleepsMinimum = 8
     /// Readings until a program has stopped: a second.
     private static let stopReadingsMaximum = 500
 
@@ -43,10 +45,10 @@ struct ProcessOne {
         WaitStatus(raw: waitStatus) == .killed(signal: SIGKILL) ? fatalSignal ?? waitStatus : waitStatus
     }
 
-    /// A shell blocks all signals while it forks, so only a program that sleeps twice with the signal blocked waits for it.
+    /// A shell blocks all signals while it forks, so only a program that keeps sleeping with the signal blocked waits for it.
     private func isUnhandled(_ signal: Int32) -> Bool {
         var sleeps = 0
-        for _ in 0..<ProcessOne.readingsMaximum where sleeps < 2 {
+        for _ in 0..<ProcessOne.readingsMaximum where sleeps < ProcessOne.sleepsMinimum {
             guard let masks = masks(), !masks.handles(signal) else { return false }
             if !masks.blocks(signal), masks.isStopped || isUnhandledWhenStopped(signal) { return true }
             if masks.isSleeping { sleeps += 1 }
