@@ -13,7 +13,8 @@ struct DomainRuns {
     private let file: String
 
     init(_ paths: MeshPaths, _ scope: OrderScope) {
-        file = paths.state + "/runs"
+        // `mesh run` has the directory STATE/runs.
+        file = paths.state + "/job-runs"
         let bytes: [UInt8]? =
             scope == .domain
             ? FileBytes.read(file, limit: Limits.runnerFrameBytesMaximum, followsLink: false) : nil

@@ -40,6 +40,8 @@ struct JobTests {
             _ = try await site.outcome(a, ["apply"])
             let once = { ["seed", "broken", "long"].map { runs($0).count } }
             try await eventually("the first runs", within: DataHosts.slow) { once() == [2, 2, 2] }
+            // The records of jobs lie in the same state directory as the files of `mesh run`.
+            try await site.type(b, "run", "p/seed", "busybox", "true")
             for other in [a, hosts[2]] { try await site.type(a, "hosts", "uncordon", other.name) }
             try await eventually("the forecast") {
                 try await site.forecast(losing: b, on: a)["p/long"]?["outcome"].text == "not-repeated"
