@@ -92,6 +92,20 @@ extension HostPlacer {
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.isProved }
     }
 
+    /// False once the workload's program has been seen to fail; nil while an instance is too young to tell.
+    package func lasts(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
+        let progress: Progress = progress(of: name, in: scope)
+        guard let spec = specs[name], !hasProved(name), progress.former.isEmpty, progress.waitReason == nil
+        else { return true }
+        let answers: [HostAnswer] = answers(to: name)
+        if instances(of: spec).contains(where: { !$0.claim.signs.isDisjoint(with: [.ended, .unhealthy]) })
+            || answers.contains(where: { ($0.refusal?.kind ?? .obstacle) != .obstacle })
+        {
+            return false
+        }
+        return progress.running.isEmpty && !answers.contains(where: \.isStarting) ? true : nil
+    }
+
     /// Nil where nothing of the workload waits.
     package func waitReason(of name: WorkloadName, in scope: OrderScope) -> WaitReason? {
         guard let spec = specs[name], spec.isWanted else { return nil }

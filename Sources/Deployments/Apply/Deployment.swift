@@ -52,6 +52,7 @@ package struct Deployment {
     private var newDirectories: [String: [WorkloadName]] = [:]
     private var newSources: [String: [WorkloadName]] = [:]
     private var replaced: [WorkloadSpec] = []
+    private let begunAt: Int = monotonicMilliseconds()
 
     /// Whether something is to come back after a reboot that wasn't before.
     package var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
@@ -264,18 +265,16 @@ package struct Deployment {
     /// A service that an earlier release began keeps init unless it fails to start, as one with s6-overlay does.
     private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) throws -> Bool {
         guard let former, former.hasInit == nil, former.typed?.images.isEmpty != true else { return false }
-        guard !former.job.isDeclared, !former.schedule.isSet, let view = try hosts[scope]?.view() else {
+        guard !former.job.isDeclared, !former.schedule.isSet, let hosts = hosts[scope] else {
             return true
         }
-        let progress: Progress = view.progress(of: former.workload, in: scope)
-        guard progress.running.isEmpty, progress.former.isEmpty, progress.waitReason == nil else {
-            return true
+        // An instance that has just begun, or that a new runner has just taken over, shows within seconds whether it lasts.
+        var lasts: Bool?
+        _ = try hosts.runner.wait(deadline: begunAt + 10_000) { () throws(CommandError) in
+            lasts = try hosts.view().lasts(former.workload, in: scope)
+            return lasts != nil
         }
-        if case .failed = progress.state { return false }
-        // Between two failures an instance is only starting.
-        return !view.answers(to: former.workload).contains {
-            $0.isStarting || ($0.refusal?.kind ?? .obstacle) != .obstacle
-        }
+        return lasts ?? true
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.

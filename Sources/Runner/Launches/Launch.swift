@@ -93,6 +93,17 @@ struct Launch {
         ChildProcess.fork(parentDeathSignal: parentDeathSignal) { become(mesh: words, with: variables) }
     }
 
+    /// As `run(mesh:with:)`, in a process group, so that a signal to the group also ends the tools that the command calls.
+    func runGroup(mesh words: [String], with variables: [String]) -> pid_t? {
+        let process: pid_t? = ChildProcess.fork {
+            setpgid(0, 0)
+            become(mesh: words, with: variables)
+        }
+        // The signal may come before the child has run.
+        if let process { setpgid(process, process) }
+        return process
+    }
+
     private func become(mesh words: [String], with variables: [String]) -> Never {
         let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
         ChildProcess.execute(

@@ -20,6 +20,7 @@ extension Runner {
     func noteMissingImages(of changed: Set<WorkloadName>, _ placing: Placing) {
         for name in changed.union(placing.facts.unprepared) {
             let spec = placing.order(of: name)?.spec
+            if spec == nil, let process = fetches[name]?.process { kill(-process, SIGKILL) }
             let isReplacing = supervisor.instances(of: name).contains { entry in
                 entry.isRunning && entry.placement.scope == .domain
                     && entry.spec.launchVersion != spec?.launchVersion
@@ -53,7 +54,7 @@ extension Runner {
             }
             let words = ["image", "pull"] + missingImages(of: spec)
             if !isLeaving,
-                let process = launch.run(
+                let process = launch.runGroup(
                     mesh: words, with: spec.inheritedEnvironment + spec.orderedImagesVariable)
             {
                 fetch.process = process

@@ -27,6 +27,10 @@ extension Placing {
             schedule.isSet
             ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
         updates.timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
+        // A registry that doesn't answer would keep the update, and so the runner, for minutes after its workloads are gone.
+        guard order == nil, let (process, names) = updates.running else { return }
+        updates.running?.names.removeAll { $0 == name }
+        if names == [name] { kill(-process, SIGKILL) }
     }
 }
 
@@ -50,7 +54,7 @@ extension Runner {
         guard let first = due.first.flatMap({ placing.order(of: $0)?.spec }) else { return }
         let places = ["--runtime-dir", files.paths.runtime, "--state-dir", files.paths.state]
         let words = ["image", "update", "--once"] + places + due.map(\.description)
-        guard let process = launch.run(mesh: words, with: first.inheritedEnvironment) else { return }
+        guard let process = launch.runGroup(mesh: words, with: first.inheritedEnvironment) else { return }
         placing.updates.running = (process, due)
         let pidfd = mesh_pidfd_open(process)
         watch(pidfd, as: .update(placing, pidfd: pidfd))

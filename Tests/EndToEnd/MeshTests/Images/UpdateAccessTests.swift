@@ -7,7 +7,7 @@ import Testing
 struct UpdateAccessTests {
     /// Stands before a registry: as a proxy for registry.test, and as a registry with tokens for anna. It prints each request.
     private static let front = """
-        import http.client, http.server, os, sys, urllib.parse
+        import http.client, http.server, os, sys, time, urllib.parse
         class Front(http.server.BaseHTTPRequestHandler):
             def answer(self, status, fields=(), body=b""):
                 self.send_response(status)
@@ -17,6 +17,9 @@ struct UpdateAccessTests {
             def do_GET(self):
                 address = urllib.parse.urlsplit(self.path)
                 given = self.headers["Authorization"]
+                if os.path.exists("hangs"):
+                    print("holds", flush=True)
+                    time.sleep(600)
                 if address.path == "/token":
                     return self.answer(200, body=b'{"token": "granted"}') if given == "Basic YW5uYTpzZWNyZXQ=" and not os.path.exists("revoked") else self.answer(401)
                 if not address.netloc and given != "Bearer granted":
@@ -94,6 +97,11 @@ struct UpdateAccessTests {
                     #"mesh_trouble{kind="update",name="p/private"} 1"#)
             }
             #expect(try await site.type(a, "apply").contains("updates of 127.0.0.1:5001/private:1 will fail"))
+            // An update that waits for its registry ends with its workloads, or it would be left over.
+            try await site.shell(a, "touch hangs")
+            try await eventually("an update to wait", within: DataHosts.slow) {
+                front.output.contains("holds")
+            }
             try await site.type(a, "rm", "compose.yaml")
             try await site.shell(a, "! grep -rs YW5uYTpzZWNyZXQ \(a.mesh.state)")
         }
