@@ -52,6 +52,9 @@ package struct RequestParser {
     /// Bytes that arrived and aren't read yet, or stand in an argument that isn't whole.
     package var pendingBytes: Int { buffer.count - position + (long?.count ?? 0) }
 
+    /// Whether no part of a request has been read.
+    var isBetweenRequests: Bool { missing == 0 && pendingBytes == 0 }
+
     package mutating func append(_ bytes: UnsafeRawBufferPointer) {
         var bytes = bytes[...]
         if long != nil, position == buffer.count {

@@ -159,11 +159,7 @@ extension StrongReplica {
     /// Refuses this turn's requests if they can never be answered. Returns false if they still may be.
     mutating func refuseInVain(_ askings: [GroupAsking], at now: Now) -> Bool {
         guard let trouble, trouble.isFinal, isLasting(at: now) else { return false }
-        for asking in askings {
-            switch asking {
-            case .read(let client), .calls(let client, _): refuse([client], trouble)
-            }
-        }
+        refuse(askings.map(\.client), trouble)
         return true
     }
 }

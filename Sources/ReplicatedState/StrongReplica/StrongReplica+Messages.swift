@@ -21,6 +21,8 @@ extension StrongReplica {
         static let piece: UInt8 = 6
         /// Up to where the receiver has taken all pieces, in 8 bytes.
         static let taken: UInt8 = 7
+        /// The milliseconds for which the leader has been running scripts, in 4 bytes; nothing once they have ended.
+        static let busy: UInt8 = 8
     }
 
     // MARK: Hearing
@@ -45,6 +47,7 @@ extension StrongReplica {
             guard message.count >= 9 else { break }
             peers[peerIndex].lane.took(
                 message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
+        case Message.busy: take(busy: message, from: peerIndex, at: now)
         case Message.leaving: takeLeaving(from: peerIndex, at: now)
         case StateReplica.Message.published: server.publish(message: message.dropFirst())
         case StateReplica.Message.gossip:

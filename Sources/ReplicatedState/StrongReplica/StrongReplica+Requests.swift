@@ -7,7 +7,7 @@ extension StrongReplica {
 
     /// All that clients have asked since the last turn: one request for the leader, and one read.
     mutating func ask(at now: Now) {
-        let askings = server.takeAskings()
+        let askings: [GroupAsking] = passing(server.takeAskings(), at: now)
         guard !askings.isEmpty, !refuseInVain(askings, at: now) else { return }
         var callers: [ClientID] = []
         var readers: [ClientID] = []

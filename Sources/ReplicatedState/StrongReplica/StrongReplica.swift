@@ -90,6 +90,7 @@ package struct StrongReplica {
     var asked: [UInt64: [ClientID]] = [:]
     var reading: [UInt64: [ClientID]] = [:]
     var lastRead: UInt64 = 0
+    var busyLeader: BusyLeader?
     /// Requests that the leader runs once it isn't ahead any more.
     var waiting: [(RaftRequestID, [UInt8])] = []
     /// The number of the pending request that expires keys.
@@ -221,6 +222,7 @@ package struct StrongReplica {
         var next = MonotonicTime?.earlier(server.nextDeadline, core?.nextDeadline)
         next = .earlier(next, storage.nextDeadline)
         if core?.leader == nil || trouble != nil { next = .earlier(next, nextCheck) }
+        next = .earlier(next, nextBusyDeadline(at: now))
         return .earlier(next, nextEnd(at: now))
     }
 

@@ -26,6 +26,9 @@ final class ScriptClient: ScriptEngine {
     private var deadline = MonotonicTime(nanoseconds: 0)
     /// The code of each library that the process has loaded.
     private var libraries: [ByteString: ByteString] = [:]
+    private var waiting: WaitingClients?
+    /// Called at least every 20 ms while a script runs.
+    var meanwhile: ((WaitingClients, MonotonicTime) -> Void)?
 
     /// - Parameters:
     ///   - timeout: how long a script may take.
@@ -50,6 +53,11 @@ final class ScriptClient: ScriptEngine {
     }
 
     // MARK: As an engine
+
+    func note(waiting clients: WaitingClients?) {
+        waiting = clients
+        if let clients { meanwhile?(clients, MonotonicTime.current()) }
+    }
 
     func problem(of script: ByteString) -> String? {
         do throws(Failure) {
@@ -177,7 +185,7 @@ final class ScriptClient: ScriptEngine {
         guard let ends = Socket.pair(isBlocking: true) else { throw Failure(SystemError("socketpair")) }
         defer { close(ends.1) }
         // Blocking calls return periodically, so that the deadline is checked.
-        Socket.setTimeouts(milliseconds: 100, on: ends.0)
+        Socket.setTimeouts(milliseconds: 20, on: ends.0)
         do throws(SystemError) { try starter.startScripts(channel: ends.1) } catch {
             close(ends.0)
             throw Failure(error)
@@ -249,7 +257,9 @@ final class ScriptClient: ScriptEngine {
         if result < 0, errno != EINTR, errno != EAGAIN {
             throw Failure(SystemError("its process"))
         }
-        guard MonotonicTime.current() < deadline else {
+        let now = MonotonicTime.current()
+        if let waiting { meanwhile?(waiting, now) }
+        guard now < deadline else {
             throw Failure("the script was ended: it isn't done after \(timeout.seconds) s")
         }
     }

@@ -20,6 +20,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     private let reporter: StateReporter
     private let end: @Sendable () -> Void
     private let pulse: StateKeepalive?
+    private let scripts: ScriptWait
     private var replica: Replica
     private var disk: StateDisk?
     /// For background jobs that clients wait for, and for the others.
@@ -44,10 +45,12 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         end = around.end
         memory = Int(clamping: settings.configuration.memory)
         self.replica = replica
-        self.replica.use(
-            ScriptClient(starter: reporter) { [reporter] in
-                reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
-            })
+        scripts = ScriptWait(loop: loop, reporter: reporter, pulse: pulse)
+        let engine = ScriptClient(starter: reporter) { [reporter] in
+            reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
+        }
+        engine.meanwhile = scripts.scriptRuns
+        self.replica.use(engine)
         if let pulse { self.replica.leavePulses { pulse.leave($0) } }
         do {
             disk = try StateDisk(directory: around.directory) { [weak loop] outcome, duration in
@@ -142,6 +145,8 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
         }
         for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.perform(job) }
         pulse?.ends()
+        scripts.turnEnded()
+        if !scripts.postponed.isEmpty { loop.post { self.takeRequests() } }
     }
 
     var readsLater: Bool { replica.answersAwaitDisk }
@@ -162,11 +167,17 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
 
     private func takeRequests() {
         do throws(StateChannel.Malformed) {
-            while let frame = try reporter.channel.next() {
-                take(try StateRequest(frame))
+            while let request = try nextRequest() {
+                take(request)
                 carryOut()
             }
         } catch { fail("a message of its sidecar can't be read") }
+    }
+
+    private func nextRequest() throws(StateChannel.Malformed) -> StateRequest? {
+        if let request = scripts.takePostponed() { return request }
+        guard let frame = try reporter.channel.next() else { return nil }
+        return try StateRequest(frame)
     }
 
     private func take(_ request: StateRequest) {

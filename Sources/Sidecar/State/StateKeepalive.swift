@@ -31,6 +31,10 @@ final class StateKeepalive: @unchecked Sendable {
         }
     }
 
+    func notices(ofScripts duration: MonotonicTime.Duration?) -> [(to: InstanceID, message: [UInt8])] {
+        lock.withLock { pulse?.notices(ofScripts: duration) ?? [] }
+    }
+
     /// The turn is over, and the thread waits for others to say something.
     func ends() {
         lock.withLock {

@@ -67,6 +67,8 @@ final class StateLoop: @unchecked Sendable {
     private var connections: [Connection?] = []
     private var clients: [ClientID: Connection] = [:]
     private var listeners: Set<Int32> = []
+    /// Connections that came while a script ran, and that the owner doesn't know yet.
+    private var early: [(socket: Int32, address: String)] = []
     private var touched: [Connection] = []
     /// Connections that aren't read for now.
     private var halted: [Connection] = []
@@ -176,6 +178,32 @@ final class StateLoop: @unchecked Sendable {
         clients[client] = connection
         if mesh_epoll_want(epoll, socket, connection.events, 0) != 0 { return drop(connection) }
         if !isRead { halt(connection) }
+    }
+
+    /// As `adopt`, once the owner's present call has returned.
+    func adoptLater(_ socket: Int32, from address: String) {
+        if early.isEmpty { post { self.adoptEarly() } }
+        early.append((socket, address))
+    }
+
+    private func adoptEarly() {
+        let all: [(socket: Int32, address: String)] = early
+        early = []
+        for (socket, address) in all { adopt(socket, from: address) }
+    }
+
+    /// The sockets of new connections, and of the quiet clients that have been sent all their replies. It doesn't call the owner.
+    func quietSockets(_ isQuiet: (ClientID) -> Bool) -> [Int32] {
+        for listener in listeners {
+            while clients.count + early.count < clientDescriptors - 64,
+                let (socket, source) = Socket.accept(from: listener)
+            {
+                Socket.set(.noDelay, on: socket)
+                adoptLater(socket, from: source?.description ?? "")
+            }
+        }
+        return early.map(\.socket)
+            + clients.values.filter { $0.output.isEmpty && isQuiet($0.client) }.map(\.descriptor)
     }
 
     /// Sends after everything that was written before; a client that is gone loses it.

@@ -16,6 +16,13 @@ package protocol ScriptEngine: AnyObject {
         _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8]
+
+    /// The clients that wait for the script which is about to run; nil once that has ended.
+    func note(waiting clients: WaitingClients?)
+}
+
+extension ScriptEngine {
+    package func note(waiting clients: WaitingClients?) {}
 }
 
 package enum Script {
@@ -99,9 +106,11 @@ extension StateServer {
         let database = keyspace.selected
         keyspace.mayWait = false
         keyspace.isInScript = true
+        engine.note(waiting: waitingClients)
         let reply = engine.run(script, keys: keys, arguments: rest, version: version) { words, version in
             callFromScript(words, version, scriptRun)
         }
+        engine.note(waiting: nil)
         keyspace.mayWait = mayWait
         keyspace.isInScript = false
         keyspace.reply.version = version

@@ -36,6 +36,32 @@ struct StrongTroubleTests {
         }
     }
 
+    @Test("while a long script runs, clients of every replica are answered BUSY", arguments: Setting.pairs)
+    func longScript(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let first = try ReplicaShell(mesh, isStrong: true)
+            try await first.comes("set n 0", to: "OK")
+            let replicas = [
+                first, try ReplicaShell(mesh, isStrong: true), try ReplicaShell(mesh, isStrong: true),
+            ]
+            for replica in replicas { try await replica.comes("get n", to: "0") }
+            // Each script lasts until it is ended. A request in flight at its start waits, so the next one is tried.
+            let script =
+                "eval \"while true do redis.call('GET', 'x') end\" 0 >/dev/null & sleep 0.5; redis-cli -h state.mesh"
+            var acknowledged = 0
+            for replica in replicas.prefix(2) {
+                try await eventually("BUSY", within: .seconds(120)) {
+                    let answer = try await replica.ask("\(script) incr n; wait")
+                    if Int(answer) != nil { acknowledged += 1 }
+                    return answer.hasPrefix("BUSY ")
+                }
+            }
+            try await replicas[2].comes("get n", to: "\(acknowledged)")
+            for replica in replicas { try await replica.end() }
+        }
+    }
+
     @Test(
         "a replica with a copied directory says in each place which command mends it, and that one does",
         arguments: Setting.one)

@@ -52,6 +52,26 @@ struct StrongWaitingTests {
             (pusher.ask("RPUSH a y", "LLEN a") + pusher.take(after: 100)).replacing(" ", with: "") == ":1:0")
     }
 
+    @Test("a follower keeps requests back while the leader runs scripts, and those that it refuses never run")
+    func busyLeader() throws {
+        let leader = try #require(world.replicas.firstIndex { $0.isLeading })
+        let client = Client(world, (leader + 1) % 3)
+        func tell(_ milliseconds: UInt64?) {
+            world.touch(leader) { replica, _ in replica.tellOfScripts(milliseconds.map { .milliseconds($0) })
+            }
+            world.run(until: world.after(50))
+        }
+        tell(20)
+        #expect(client.ask("INCR n") == "")
+        tell(nil)
+        #expect(client.take(after: 100) == ":1")
+        tell(1_000)
+        #expect(client.ask("INCR n") == "" && client.take(after: 250).hasPrefix("-BUSY "))
+        #expect(client.ask("GET n").hasPrefix("-BUSY ") && client.ask("PING") == "+PONG")
+        // The last notice is lost.
+        #expect(client.take(after: 1_000) == "" && client.ask("INCR n") == ":2")
+    }
+
     @Test("a woken client that hangs up holds nobody up", arguments: 0..<3)
     func hungUp(at index: Int) {
         let first = Client(world, index)

@@ -96,6 +96,11 @@ final class SimulatedStrong {
         outbox += pulse.messages(at: clock.now(at: time).monotonic, busySince: since)
     }
 
+    /// Sends the notices that the shell sends while scripts run, or after them.
+    func tellOfScripts(_ duration: MonotonicTime.Duration?) {
+        outbox += pulse?.notices(ofScripts: duration) ?? []
+    }
+
     private func goesOn() -> Bool {
         if effectsLeft == 0 { return false }
         if let left = effectsLeft { effectsLeft = left - 1 }

@@ -20,8 +20,10 @@ enum CommandNotes {
     static let scripts = [
         "- Lua 5.1 with `bit`, `struct`, `cmsgpack`, and `cjson` where Debian's lua-cjson is installed. A script has 5 s and",
         "  200 million instructions, and its calls and its reply 64 MiB each.",
-        "- Other clients wait while a script or a function runs. None is answered `BUSY`, and so `SCRIPT KILL` and",
-        "  `FUNCTION KILL` never find one to end. The code of a library has 20 million instructions while it is loaded.",
+        "- Other clients wait while a script or a function runs. After 1.5 s their requests are answered `BUSY`, and don't run;",
+        "  in a strong state at every replica. These wait for the script's end all the same: requests that were on their way in its",
+        "  first 20 ms, those inside an open transaction, and those above 64 KiB. `SCRIPT KILL` and `FUNCTION KILL` end nothing.",
+        "- The code of a library has 20 million instructions while it is loaded.",
         "- `coroutine` isn't there. `redis.breakpoint` and `redis.debug` do nothing, and `redis.set_repl` has nothing to choose.",
         "- `struct` reads signed integers of 9 to 15 bytes as they were written, where Redis mistakes their sign.",
     ]
