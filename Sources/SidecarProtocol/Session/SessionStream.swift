@@ -50,6 +50,7 @@ package struct HeldPayload {
 ///
 ///   On a short path the processes wait longer for a processor than the bytes travel, and a small window
 ///   leaves them idle in turns. So a stream that has its session to itself may borrow enough for that delay.
+///   It also gets four round trips for a window: where packets are lost, all bytes behind one wait a round trip for it.
 ///   Beside other streams a window is at most what the round trip can need, and a larger one shrinks by
 ///   returning less credit.
 struct ReceiveWindow {
@@ -107,7 +108,9 @@ struct ReceiveWindow {
             let added = max(0, min(byteCount, maximum - byteCount))
             if let roundTrip, added <= growthRoom {
                 let epoch = now - epochStart
-                if epoch <= roundTrip * 2 || isAlone && epoch <= Self.schedulingDelay { byteCount += added }
+                if epoch <= (isAlone ? max(roundTrip * 4, Self.schedulingDelay) : roundTrip * 2) {
+                    byteCount += added
+                }
             }
             takenInEpoch = 0
             epochStart = now
