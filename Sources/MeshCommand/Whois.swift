@@ -86,6 +86,9 @@ struct Whois: Command {
                 add(instance, name.description, "as seen by")
             }
         }
+        if found.isEmpty, let address = IPAddress(literal: subject) {
+            found = instancesOfOrders(at: address, instances)
+        }
         guard found.isEmpty else { return found }
         for (instance, flow) in Flow.live(of: instances) {
             for end in [flow.json["src"], flow.json["dst"]] where Whois.host(end["addr"].text) == subject {
@@ -94,6 +97,22 @@ struct Whois: Command {
             }
         }
         return found
+    }
+
+    /// The address of one instance is the same for all sidecars, and follows from its order.
+    private func instancesOfOrders(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
+        guard let number = instances.lazy.compactMap({ $0.meshAddress(address) }).first else { return [] }
+        return (AddressBook(options.directories.paths)?.holders(at: number) ?? []).compactMap { holder in
+            holder.label.map { label in
+                (
+                    "\(subject) is \(holder)",
+                    .object([
+                        "address": .text(subject), "identity": .text("\(holder.workload)"),
+                        "label": .text(label),
+                    ])
+                )
+            }
+        }
     }
 
     private func flows(_ instances: [Instance]) -> [Finding] {

@@ -165,7 +165,7 @@ extension PeerLink: LinkSocketHandler {
         case .socket(let stream): borrow(for: stream)
         case .borrows(let hasRoom): isPeerBorrowing = hasRoom
         case .account(let stream, let account): streams[stream]?.end.receiveAccount(account)
-        case .accepted, .calls, .ask, .verdicts, .head, .policy, .bundle, .state:
+        case .accepted, .calls, .ask, .verdicts, .head, .policy, .bundle, .instance, .state:
             delegate?.link(self, received: frame)
         }
     }

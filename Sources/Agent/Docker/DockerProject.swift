@@ -35,8 +35,10 @@ struct DockerProject {
             found[kept.slot] = ownContainer(kept)
         }
         var works = try DomainHosts(own: runner).placed().works
+        var ownHost: String?
         if let domain = try DomainHosts(runner) {
             let list = try domain.placed()
+            ownHost = list.host
             let hosts = try domain.all()
             guard list.isHeard || !needsDomain else { return nil }
             works += list.works
@@ -55,7 +57,7 @@ struct DockerProject {
         }
         let table = try? FileContent.read(instanceDirectory + "/" + MeshPaths.addressesName, atMost: 16 << 20)
         let addresses = table.flatMap { try? VirtualAddresses(canonical: $0) }
-        return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses) }
+        return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses, ownHost: ownHost) }
     }
 
     private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
@@ -130,7 +132,9 @@ struct DockerProject {
     }
 
     /// With the facts of its order and its image.
-    private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?) -> DockerContainer {
+    private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?, ownHost: String?)
+        -> DockerContainer
+    {
         var container = bare
         let name = container.slot.workload
         // A service that the requesting workload may not call has no address.
@@ -144,6 +148,13 @@ struct DockerProject {
             let config = spec.readConfiguration()
         else {
             return container
+        }
+        if let addresses, !container.address.isEmpty,
+            let own = spec.statement(ofInstance: container.slot.number, on: container.host ?? ownHost)
+        {
+            let address: UInt32 = VirtualAddresses.preferred(
+                name, instance: own.tag, domain: addresses.domain, in: addresses.range)
+            container.address = "\(IPAddress(v4: address))"
         }
         let imageName = try? ImageName(parsing: config.image.name)
         let image = imageName.flatMap { ImageStore(paths: paths).image($0) }

@@ -162,6 +162,9 @@ extension ComposeService {
         } else if value["restart_policy"] != nil {
             configuration.restart = .always
         }
+        if value["endpoint_mode"]?.text?.lowercased() == "dnsrr" {
+            workload.listNames = [InstanceStatement.anyName]
+        }
         configuration.placement.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
         if let limits = value["resources"]?["limits"] { try readDeployedLimits(limits) }
         let reserved = value["resources"]?["reservations"]

@@ -25,6 +25,9 @@ extension ComposeService {
         let neighbours = names.neighbours(of: entry.key)
         configuration.calls = neighbours.map(\.call)
         configuration.accepts = neighbours.map(\.accept)
+        if crowd > 0, value["x-mesh"]?["calls"] == nil {
+            workload.ownCalls = [.init(target: configuration.workload, port: nil)]
+        }
         if names.hasWayOut(entry.key) {
             for location in ["public", "lan"] {
                 configuration.egress.append(
@@ -152,6 +155,7 @@ extension ComposeService {
                     .otherwise(
                         "\(target)\(kind) is reached at the host's port \(port)\(kind), which was free"))
             }
+            publication.isOnOwnHost = entry.isOnOwnHost
             // Some files say the same for IPv4 and for IPv6.
             if configuration.publish.contains(publication) { continue }
             configuration.publish.append(publication)
@@ -166,6 +170,7 @@ private struct PortEntry: Hashable {
     var published: ClosedRange<UInt16>?
     var targets: ClosedRange<UInt16>
     var flowProtocol = FlowProtocol.tcp
+    var isOnOwnHost = false
 
     init(_ item: ComposeValue) throws(FileNote) {
         if let text = item.text {
@@ -205,6 +210,7 @@ private struct PortEntry: Hashable {
         if let host = try item["host_ip"]?.string("host_ip"), !host.isEmpty {
             address = try PortEntry.address(host, item)
         }
+        isOnOwnHost = item["mode"]?.text?.lowercased() == "host"
         if let word = try item["protocol"]?.string("protocol") {
             flowProtocol = try PortEntry.flowProtocol(word, item)
         }

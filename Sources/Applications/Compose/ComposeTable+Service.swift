@@ -137,7 +137,10 @@ extension ComposeKey {
             "ports", .asWritten, "a host's port that is left out is a free one, which stays the same",
             .keys([
                 ComposeKey("target"), ComposeKey("published"), ComposeKey("host_ip"), ComposeKey("protocol"),
-                ComposeKey("name", .withoutEffect(.notes)), ComposeKey("mode", .withoutEffect(.networks)),
+                ComposeKey("name", .withoutEffect(.notes)),
+                ComposeKey(
+                    "mode", .asWritten, "with `host`, each of several instances answers at its own host alone"
+                ),
                 ComposeKey("app_protocol", .withoutEffect(.notes)),
             ]), read: { (service, value) throws(FileNote) in try service.readPorts(value) }),
         ComposeKey("expose", .asWritten, "services of one network reach all ports of each other"),
@@ -223,8 +226,12 @@ extension ComposeKey {
     ]
 
     private static let deploy: [ComposeKey] = [
-        ComposeKey("mode", .asWritten, "`replicated` and `global`"), ComposeKey("replicas"),
-        ComposeKey("labels", .withoutEffect(.notes)), ComposeKey("endpoint_mode", .withoutEffect(.networks)),
+        ComposeKey("mode", .asWritten, "`replicated` and `global`"),
+        ComposeKey(
+            "replicas", .asWritten,
+            "the service's name is one address that balances, and `tasks.NAME` lists the instances"),
+        ComposeKey("labels", .withoutEffect(.notes)),
+        ComposeKey("endpoint_mode", .asWritten, "with `dnsrr` the service's name lists its instances"),
         ComposeKey(
             "update_config",
             .otherwise(

@@ -102,6 +102,10 @@ package struct ComposeWorkload: Sendable {
     package var inheritedKeys: Set<String> = []
     /// The StatefulSet as `NAMESPACE/NAME`, where no order of starts makes the members change one at a time.
     package var parallelSet: String?
+    /// The lines of `calls` by which its instances reach each other, once each has an address.
+    package var ownCalls: [WorkloadConfiguration.Call] = []
+    /// See `InstanceStatement.listNames`.
+    package var listNames: [String] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {
         service = entry.key

@@ -105,14 +105,6 @@ struct ManifestNames {
             }
         }
         routes.append(Route(service: service, callees: led))
-        let shared = led.filter { ($0.hostName == nil) && $0.object.spec?["replicas"]?.text ?? "1" != "1" }
-        if service.spec?["clusterIP"]?.text == "None", let first = shared.first {
-            tell(
-                service, "clusterIP",
-                .otherwise(
-                    "the instances of \(first.object.title) share one address; those of a StatefulSet have one each"
-                ))
-        }
     }
 
     /// A workload has one address, and there a port leads to one of the program's. So a Service that leads it to another one
@@ -238,6 +230,14 @@ struct ManifestNames {
             }
         }
         return names
+    }
+
+    /// The headless Services that lead to the workload, whose names list its instances.
+    func headlessNames(of name: WorkloadName) -> [String] {
+        routes.filter { route in
+            route.service.spec?["clusterIP"]?.text == "None"
+                && route.callees.contains { $0.member.name == name }
+        }.map { $0.service.name.lowercased() }
     }
 
     /// Whether a Service wants its workloads to be found before they are ready, as those do that look for each other first.

@@ -207,7 +207,9 @@ package struct ManifestPlan {
             let name = workloads[index].configuration.workload
             guard let member = members.first(where: { $0.name == name }) else { continue }
             let (calls, egress) = policies.calls(member, among: members)
-            workloads[index].configuration.calls = calls
+            workloads[index].configuration.calls = calls.filter { $0.target != name }
+            workloads[index].ownCalls = calls.filter { $0.target == name }
+            workloads[index].listNames = services.headlessNames(of: name)
             workloads[index].configuration.egress = egress
             workloads[index].configuration.names += services.known(in: name.namespace)
             let (accepts, serves) = policies.accepts(member, among: members)

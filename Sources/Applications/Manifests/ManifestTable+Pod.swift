@@ -245,7 +245,8 @@ extension ManifestField {
                 ])
             ) { (pod, value) throws(FileNote) in try pod.readResources(value) },
             ManifestField(
-                "ports", .asWritten, "`hostPort` is published",
+                "ports", .asWritten,
+                "`hostPort` is published; each of several instances answers at its own host alone",
                 .fields(
                     all("containerPort", "name", "protocol", "hostPort", "hostIP"))
             ) { (pod, value) throws(FileNote) in try pod.readPorts(value) },

@@ -196,7 +196,7 @@ extension ManifestField {
                     ])),
             ManifestField(
                 "clusterIP", .asWritten,
-                "`None`: the name has the addresses of all ready workloads, such as the Pods of a StatefulSet. An address has no effect"
+                "`None`: the name has the addresses of all ready Pods. An address has no effect"
             ),
             ManifestField("externalName"),
             ManifestField("loadBalancerSourceRanges", .asWritten, "whose connections are taken"),

@@ -145,7 +145,7 @@ struct NetworkPolicies {
     func calls(
         _ member: PolicyMember, among others: [PolicyMember]
     ) -> (calls: [WorkloadConfiguration.Call], egress: [WorkloadConfiguration.Egress]) {
-        let callees = others.filter { $0.name != member.name && !$0.dialled.isEmpty }
+        let callees = others.filter { !$0.dialled.isEmpty }
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.egress.map { (policy, $0) }
         }

@@ -187,6 +187,7 @@ package struct PodReader {
                         "\"\(address)\" is not an address", fix: "write hostIP: 127.0.0.1, or leave it out")
                 }
             }
+            publication.isOnOwnHost = true
             if !configuration.publish.contains(publication) { configuration.publish.append(publication) }
         }
     }

@@ -65,7 +65,7 @@ extension ConfigurationCompiler {
     static func publication(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> String {
-        let known = ["port", "to", "protocol", "address", "from", "proxy", "accept-proxy"]
+        let known = ["port", "to", "protocol", "address", "from", "proxy", "accept-proxy", "own-host"]
         let values = try uniqueKeys(pairs, known: known, what: "an entry of publish")
         func text(_ key: String) throws(ConfigurationProblem) -> String? {
             try values[key].map { (value) throws(ConfigurationProblem) in
@@ -89,6 +89,7 @@ extension ConfigurationCompiler {
         }
         if let header = try text("proxy") { place += ",proxy=\(header)" }
         if let flag = try text("accept-proxy") { place += ",accept-proxy=\(flag)" }
+        if let flag = try text("own-host") { place += ",own-host=\(flag)" }
         return place
     }
 

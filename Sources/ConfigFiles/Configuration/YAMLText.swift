@@ -5,8 +5,9 @@ import Workloads
 package enum YAMLText {
     /// A config file that compiles to `configuration` again.
     package static func file(_ configuration: WorkloadConfiguration) -> String {
-        // Hosts of 0.2.0 read the configs of orders, and refuse a key that they don't know.
-        ConfigurationKey.all.filter { $0.name != "init" || configuration.hasInit != nil }.map { key in
+        let plain = WorkloadConfiguration(workload: configuration.workload)
+        return ConfigurationKey.all.filter { !$0.isWrittenOnlyIfSet || $0.differs(plain, configuration) }.map
+        { key in
             let isMadeUp = key.form == .workload && !configuration.isNamed
             return line(key, key.value(configuration))
                 + (isMadeUp ? "  # made up: it may call, but not serve\n" : "\n")

@@ -85,11 +85,7 @@ package struct Deployment {
             if let note = try SealChecks.note(of: operated, domain) { notes.append(note) }
             let needed = workloads.filter { operated.contains($0.spec.workload) }.flatMap(\.spec.needs)
             let sharing = try WorkloadSharing(operated.union(needed.map(\.workload)), with: domain)
-            if let name = sharing.doubles.first(where: operated.contains) {
-                throw CommandError(
-                    "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
-                    fix: "end the one here first: mesh rm \(name)")
-            }
+            try sharing.refuseDoubles(among: operated)
             if isDryRun { shared = sharing.subjects } else { try sharing.carryOut() }
         }
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
@@ -105,6 +101,7 @@ package struct Deployment {
         }
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), directories.paths)
         var projectDirectories = ProjectDirectories(directories.paths, isDryRun: isDryRun)
+        var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), directories.paths)
         for var workload in Need.sorted(workloads, by: \.spec) {
             let name = workload.spec.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
@@ -112,6 +109,7 @@ package struct Deployment {
             if let standing { noteCoveredVolumes(of: standing, by: workload, directories.paths) }
             try keys.settle(&workload.spec, after: standing, isDryRun: isDryRun)
             try projectDirectories.settle(&workload.spec, after: standing, in: scope)
+            try addresses.settle(&workload, after: standing, in: scope == .domain ? hosts[.domain] : nil)
             noteSource(of: workload.spec, after: standing, in: scope)
             let parts = AppliedPlacement.parts(of: workload, after: standing, in: scope, directories.paths)
             for part in parts {
@@ -127,7 +125,7 @@ package struct Deployment {
             }
         }
         newDirectories = projectDirectories.new
-        notes += projectDirectories.notes
+        notes += projectDirectories.notes + addresses.notes
         try findFormerWriters(among: departed)
     }
 
@@ -237,44 +235,30 @@ package struct Deployment {
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty,
-            try !keepsInit(old, in: scope)
+            try hosts[scope]?.keepsInit(old, deadline: begunAt + 10_000) != true
         {
             workload.spec.hasInit = false
         }
         let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
         let isOrphan = scope == .domain && orphans.contains(workload.spec.workload)
         var spec = workload.spec(continuing: change.needsStart ? nil : old)
-        // `init` is no part of the version, so the salt makes the new one.
-        let hasOtherInit: Bool = old.map { $0.isProcessOne != spec.isProcessOne } ?? false
-        if scope == .domain || hasOtherInit, change.needsStart { spec = try spec.salted() }
+        // `init` and the addresses are no part of the version, so the salt makes the new one.
+        let needsSalt: Bool =
+            old.map { $0.isProcessOne != spec.isProcessOne || spec.hasOtherAddresses(than: $0) } ?? false
+        if scope == .domain || needsSalt, change.needsStart { spec = try spec.salted() }
         var step = Step(
             scope: scope, spec: spec, turn: turn, change: change,
             isSame: change == .none && !isStopped && !isOrphan && old?.placement == workload.spec.placement
                 && old?.mounts == workload.spec.mounts)
         step.hasNewFacts =
             old?.appliedSource != spec.appliedSource || old?.imageOrigins != spec.imageOrigins
-            || old?.job != spec.job || old?.hasInit != spec.hasInit
+            || old?.job != spec.job || old?.hasInit != spec.hasInit || old?.addressing != spec.addressing
         step.wasDown = old == nil || isStopped
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         if let old, change.needsStart, !step.isPortRelay { step.fallback = try fallback(of: step, to: old) }
         // A member that is down has nothing to wait for, and may be what the others need to become ready.
         if step.fallback != nil { step.set = applied.compose?.parallelSet }
         return step
-    }
-
-    /// A service that an earlier release began keeps init unless it fails to start, as one with s6-overlay does.
-    private func keepsInit(_ former: WorkloadSpec?, in scope: OrderScope) throws -> Bool {
-        guard let former, former.hasInit == nil, former.typed?.images.isEmpty != true else { return false }
-        guard !former.job.isDeclared, !former.schedule.isSet, let hosts = hosts[scope] else {
-            return true
-        }
-        // An instance that has just begun, or that a new runner has just taken over, shows within seconds whether it lasts.
-        var lasts: Bool?
-        _ = try hosts.runner.wait(deadline: begunAt + 10_000) { () throws(CommandError) in
-            lasts = try hosts.view().lasts(former.workload, in: scope)
-            return lasts != nil
-        }
-        return lasts ?? true
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
@@ -479,5 +463,14 @@ extension Need {
             } while !way.isEmpty
         }
         return sorted
+    }
+}
+
+extension WorkloadSharing {
+    fileprivate func refuseDoubles(among operated: Set<WorkloadName>) throws(CommandError) {
+        guard let name = doubles.first(where: operated.contains) else { return }
+        throw CommandError(
+            "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
+            fix: "end the one here first: mesh rm \(name)")
     }
 }

@@ -32,7 +32,14 @@ struct PortPublishing {
     /// The workload as its order has it, and its port relay where it has one.
     ///
     /// - Parameter former: the spec that holds so far.
-    func split(_ workload: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
+    func split(_ applied: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
+        var workload: AppliedWorkload = applied
+        // A single instance is the same on whichever host it answers, so every host leads to it.
+        if !workload.spec.placement.mayHaveSeveral {
+            workload.configuration.publish = workload.configuration.publish.map {
+                $0.callee == nil ? $0.onAnyHost : $0
+            }
+        }
         let lines = workload.configuration.publish.filter { $0.callee == nil }
         let name = workload.spec.workload
         // A spec that this host has followed alone is split already.
@@ -103,7 +110,7 @@ struct PortPublishing {
         portRelay.placement.count = .eachHost
         for (index, publication) in published.enumerated() {
             let port = PortPublishing.firstPort + UInt16(index)
-            var own = publication
+            var own: Publication = publication.onAnyHost
             own.target = port
             portRelay.publish.append(own)
             let way = PortTarget(

@@ -21,6 +21,8 @@ package struct AppliedWorkload {
     package var hasStaleFiles = false
     /// The names of the volumes that mesh writes for its files; nil for a workload that was read from an order.
     package var generatedVolumes: Set<String>?
+    /// The key `instance-addresses`.
+    package var hasInstanceAddresses: Bool?
 
     package init(
         spec: WorkloadSpec, configuration: WorkloadConfiguration, notes: [ConfigurationProblem] = [],
@@ -69,11 +71,13 @@ extension AppliedWorkload {
         spec.job.isDeclared =
             configuration.restart == .never && !configuration.isServer(configuration.placement)
         spec.keepsLog = configuration.log == nil
-        // The order has `init` beside the config, which hosts of 0.2.0 read too.
+        // The order has `init` and `instance-addresses` beside the config, which hosts of 0.2.0 read too.
         var configuration: WorkloadConfiguration = configuration
         if !configuration.images.isEmpty { spec.hasInit = configuration.hasInit }
-        configuration.hasInit = nil
+        let hasInstanceAddresses: Bool? = configuration.hasInstanceAddresses
+        (configuration.hasInit, configuration.hasInstanceAddresses) = (nil, nil)
         self.init(spec: spec, configuration: configuration, generatedVolumes: [])
+        self.hasInstanceAddresses = hasInstanceAddresses
     }
 
     /// The spec as an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
@@ -103,6 +107,9 @@ extension AppliedWorkload {
         launch.files = spec.files
         launch.environment += spec.projectDirectories.map(\.digest)
         launch.environment += spec.isProcessOne ? [MeshPaths.processOneName] : []
+        if let first = spec.statement(ofInstance: 0, on: "host") {
+            launch.environment.append(first.encoded.hex)
+        }
         return launch.version(turn: spec.schedule.isSet ? 1 : 0)
     }
 }

@@ -42,7 +42,7 @@ package enum Destination: Equatable {
         } else {
             switch MeshNames.read(host, namespace: namespace) {
             case .workload(let name): self = .workload(name, port)
-            case .version(let name, _): self = .workload(name, port)
+            case .version(let name, _), .instance(let name, _): self = .workload(name, port)
             case .meshOther: throw wrong
             case .reverse, .outside: self = .outside(host: host, port)
             }

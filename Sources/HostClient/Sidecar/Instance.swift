@@ -153,12 +153,20 @@ extension Instance {
 extension Instance {
     /// The workload that this instance sees at a virtual address, or at the local half of one. Its sidecar keeps the table.
     package func workload(at address: String) -> WorkloadName? {
-        guard let address = Instance.number(address),
-            let bytes = try? FileContent.read(
-                directory + "/" + MeshPaths.addressesName, atMost: Instance.addressesBytesMaximum),
-            let table = try? VirtualAddresses(canonical: bytes)
-        else { return nil }
+        guard let address = Instance.number(address), let table = addressTable else { return nil }
         return table.v4(of: address).flatMap(table.workload(at:))
+    }
+
+    /// The address's twin in this instance's range; nil for an address outside the mesh.
+    package func meshAddress(_ address: IPAddress) -> UInt32? {
+        guard let table = addressTable, let number = table.v4(of: address) else { return nil }
+        return MeshRange(containing: number) == table.range ? number : nil
+    }
+
+    private var addressTable: VirtualAddresses? {
+        let path: String = directory + "/" + MeshPaths.addressesName
+        return try? VirtualAddresses(
+            canonical: FileContent.read(path, atMost: Instance.addressesBytesMaximum))
     }
 
     private static func number(_ text: String) -> IPAddress? {

@@ -15,6 +15,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset("JOURNAL_STREAM")
         // The runner has set these variables for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
+        unset(InstanceStatement.variableName)
         unset(LeaseFile.variableName)
         unset([Mount].variableName)
         keepProxiesOut()

@@ -6,7 +6,8 @@ import Workloads
 enum InstanceHostName {
     private static let bytesMaximum = 63
 
-    /// `web` for the first instance, then `web-2`; `web-HOST` where each host runs one. A name in the config holds for all.
+    /// `web-1`, `web-2`, or `web-HOST` where each host runs one. A first instance with the workload's address is `web`. A name in
+    /// the config holds for all.
     static func of(_ configuration: WorkloadConfiguration) -> String {
         let name = configuration.workload.name
         let given = configuration.image.hostName
@@ -16,7 +17,7 @@ enum InstanceHostName {
         let mark =
             configuration.callsOwnInstances
             ? "run"
-            : Directories.environment(MeshPaths.instanceHostName)
+            : InstanceStatement.ordered?.tag.label ?? Directories.environment(MeshPaths.instanceHostName)
                 ?? (number == 0 ? nil : "\(UInt64(number) + 1)")
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }
         let stem = name.prefix(bytesMaximum - mark.count - 2)

@@ -19,8 +19,8 @@ package struct OwnAddress: Equatable, Sendable {
     }
 
     /// - Parameter domain: of the workload's certificates.
-    package init(_ workload: WorkloadName, domain: TrustDomainID) {
-        v4 = VirtualAddresses.preferred(workload, domain: domain)
+    package init(_ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID) {
+        v4 = VirtualAddresses.preferred(workload, instance: instance, domain: domain)
         v6 = VirtualAddresses.v6(of: v4, domain: domain)
     }
 
@@ -46,7 +46,7 @@ package struct OwnAddress: Equatable, Sendable {
             if let bytes = FileBytes.read(file) {
                 do throws(CertificateError) {
                     let bundle = try TrustBundle(canonical: bytes)
-                    return OwnAddress(workload, domain: bundle.id)
+                    return OwnAddress(workload, instance: InstanceStatement.ordered?.tag, domain: bundle.id)
                 } catch {
                     throw LaunchFailure(
                         "the trust bundle \(file) can't be used: \(error)", fix: "restore it from a backup")
@@ -64,5 +64,12 @@ package struct OwnAddress: Equatable, Sendable {
         throw LaunchFailure(
             "the node made no trust domain within \(firstUseMillisecondsMaximum / 1_000) s",
             fix: "read \(paths.state)/node.log")
+    }
+}
+
+extension InstanceStatement {
+    /// Nil unless the runner gives this instance an address of its own.
+    static var ordered: InstanceStatement? {
+        Directories.environment(variableName).flatMap { InstanceStatement(parsing: $0.utf8) }
     }
 }

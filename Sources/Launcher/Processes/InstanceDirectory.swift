@@ -49,6 +49,9 @@ struct InstanceDirectory {
         }
         try checked(
             FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.file))
+        if let own = InstanceStatement.ordered {
+            try checked(FileBytes.overwrite(path + "/" + InstanceStatement.fileName, with: own.encoded))
+        }
         try checked(
             FileBytes.overwrite(
                 path + "/resolv.conf", with: InstanceDirectory.resolver(plan.ownAddress.ranges.own),

@@ -32,7 +32,7 @@ struct Check: Command {
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
         findings += SealChecks.findings(paths)
-        findings += InstanceChecks.findings(paths)
+        findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
         findings += ProjectChecks.findings(paths)
         findings += FrozenOrders.findings(paths)

@@ -12,7 +12,7 @@ enum InstanceChecks {
             let instances = try Instance.all(in: paths)
             if instances.isEmpty { return [.ok("workloads", "none runs")] }
             return instances.flatMap {
-                [certificate($0), peers($0)] + state($0) + lossyLinks($0) + zombies($0)
+                [certificate($0), peers($0)] + state($0) + lossyLinks($0) + zombies($0) + callersAddresses($0)
             }
         } catch {
             return [.bad("workloads", error.what, fix: error.fix)]
@@ -61,6 +61,33 @@ enum InstanceChecks {
             trouble.stops
                 ? .bad(subject, trouble.text, fix: trouble.fix)
                 : .note(subject, trouble.text, fix: trouble.fix)
+        ]
+    }
+
+    /// An instance whose address is taken can't be called by itself.
+    static func addressClashes(_ paths: MeshPaths) -> [Finding] {
+        guard StoredOrders.specs(in: paths).values.contains(where: { $0.addressing?.salt != nil }) else {
+            return []
+        }
+        return (AddressBook(paths)?.clashes ?? []).map { instance, other in
+            .bad(
+                "addresses", "\(instance) has the address of \(other), and is left out of lists",
+                fix: "apply the file of \(instance.workload) again, which restarts it with other addresses")
+        }
+    }
+
+    /// On `slirp` a program sees its callers at addresses that don't lead back to them.
+    private static func callersAddresses(_ instance: Instance) -> [Finding] {
+        guard instance.report["datapath"].text == "slirp",
+            FileStatus(instance.directory + "/" + InstanceStatement.fileName) != nil
+        else { return [] }
+        return [
+            .note(
+                "\(instance.workload) (\(instance.label)) address",
+                "on the datapath slirp, the programs that it calls don't see an address that leads back to it",
+                fix:
+                    "let it announce its own address, as Redis does by replica-announce-ip (docs/DATAPATHS.md)"
+            )
         ]
     }
 

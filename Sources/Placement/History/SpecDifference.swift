@@ -35,6 +35,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.isProcessOne != spec.isProcessOne, before.images.isEmpty == after.images.isEmpty {
             fixed.append("init")
         }
+        if spec.hasOtherAddresses(than: old) { fixed.append("its instances' addresses") }
         if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }

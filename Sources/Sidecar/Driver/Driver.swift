@@ -221,6 +221,10 @@ final class Driver {
         core.ranges = LaunchRanges(
             file: FileBytes.read(directory + "/" + LaunchRanges.fileName, limit: Limits.smallFileBytesMaximum)
         )
+        core.statement = FileBytes.read(
+            directory + "/" + InstanceStatement.fileName, limit: Limits.smallFileBytesMaximum
+        )
+        .flatMap { InstanceStatement(parsing: $0) }
         core.searchDomains = SearchDomains.read(
             FileBytes.read(directory + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
             host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])

@@ -69,7 +69,8 @@ package struct MeshStatus {
 extension SidecarCore {
     package var status: MeshStatus {
         MeshStatus(
-            peers: links.keys.sorted().compactMap(peerStatus), calls: callees.keys.sorted().map(callStatus),
+            peers: links.keys.sorted().compactMap(peerStatus),
+            calls: callees.keys.sorted().filter { !isSibling($0) || hasSpoken($0) }.map(callStatus),
             flowCount: flows.count, policy: policyStatus)
     }
 

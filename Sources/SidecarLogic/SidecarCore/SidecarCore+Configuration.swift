@@ -34,14 +34,13 @@ extension SidecarCore {
     }
 
     private mutating func dropUncalled() {
-        let interests = configuration.interests
+        let interests = interests
         for name in callees.keys.sorted() where interests[name] == nil {
             guard let callee = callees[name] else { continue }
             for flow in callee.waiting { cut(flow, .policy, tellPeer: false) }
-            for address in listeningAddresses(of: callee) {
-                for port in callee.listeners.sorted() { effects.append(.unlisten(address, port)) }
+            for (address, ports) in listeners(of: callee) {
+                changeListeners(at: address, from: ports, to: [])
             }
-            for (address, port) in versionListeners(of: callee) { effects.append(.unlisten(address, port)) }
             for query in callee.queries {
                 queries[query] = nil
                 timers.remove(.query(query))
@@ -54,7 +53,9 @@ extension SidecarCore {
             }
             timers.remove(.settling(name))
             timers.remove(.question(name))
-            timers.remove(.successor(name))
+            for subset in [nil] + callee.routes.subsets.keys.map(Optional.init) {
+                timers.remove(.successor(name, subset))
+            }
             releaseDials(to: callee)
             callees[name] = nil
             for link in callee.sessions + callee.providers.values.compactMap(\.link) { releaseLink(link) }
@@ -69,7 +70,7 @@ extension SidecarCore {
     }
 
     private mutating func changeInterests() {
-        for (name, interest) in configuration.interests {
+        for (name, interest) in interests {
             guard let callee = callees[name], callee.interest != interest else { continue }
             callees[name]?.interest = interest
             for link in callee.sessions { effects.append(.send(link, .calls(interest))) }

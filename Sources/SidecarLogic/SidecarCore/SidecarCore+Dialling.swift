@@ -169,7 +169,9 @@ extension SidecarCore {
         // A fresh sidecar needn't wait for the back-off that its predecessor caused.
         if isNew { timers.remove(.redial(name, id)) }
         if isElsewhere { instanceMoved(id, name) }
+        address(of: provider.announcement.tag, of: name)
         connect(name)
+        reviewInstanceDials()
     }
 
     /// Evicts an expired or unreachable instance if the table is full.

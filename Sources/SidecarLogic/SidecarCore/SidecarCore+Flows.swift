@@ -19,7 +19,8 @@ extension SidecarCore {
         var flow = Flow(
             direction: .outbound, workload: name, port: port, source: source, destination: destination,
             phase: .waiting, since: now.monotonic)
-        flow.route.version = addresses?.version(at: address)
+        flow.route.subset = subset(at: address)
+        if let subset = flow.route.subset { want(subset, of: name) }
         begin(id, flow)
     }
 
@@ -111,10 +112,11 @@ extension SidecarCore {
         }
         let decision = decide(.inbound, peer.workload, open.port, on: link)
         guard let permit = authorizer.permit(for: decision), let own = ownAddress,
-            let (address, isNew) = addresses?.assign(peer: peer.workload)
+            let (shared, isNew) = addresses?.assign(peer: peer.workload)
         else { return deny(stream, open, decision, on: link) }
         if isNew { persistAddresses() }
-        if callers[peer.workload] == nil { callers[peer.workload] = address }
+        if callers[peer.workload] == nil { callers[peer.workload] = shared }
+        let address: UInt32 = address(of: links[link]?.route.statement?.tag, of: peer.workload) ?? shared
         let client = peer.workload == .gateway ? open.client : nil
         let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
         endFormer(source, open.port)

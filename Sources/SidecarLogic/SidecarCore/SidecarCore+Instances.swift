@@ -51,8 +51,7 @@ extension SidecarCore {
 
     private func bestInstance(for flow: Flow) -> (link: LinkID, welcome: Availability)? {
         var best: (link: LinkID, welcome: Availability)?
-        for id in callees[flow.workload]?.sessions ?? []
-        where !flow.refusals.contains(id) && has(flow.route.version, id) {
+        for id in sessions(of: flow.workload, in: flow.route.subset) where !flow.refusals.contains(id) {
             guard let welcome = welcome(flow.port, on: id) else { continue }
             if welcome == .open { return (id, welcome) }
             if best.map({ welcome < $0.welcome }) ?? true { best = (id, welcome) }
@@ -72,9 +71,8 @@ extension SidecarCore {
     }
 
     /// A callee's ports, each with the best verdict among its instances.
-    func ports(of name: WorkloadName, version: VersionPrefix? = nil) -> [Verdicts.Port] {
-        let spoken = (callees[name]?.sessions ?? []).filter { has(version, $0) }
-            .compactMap { links[$0]?.verdicts?.ports }
+    func ports(of name: WorkloadName, in subset: Subset? = nil) -> [Verdicts.Port] {
+        let spoken = sessions(of: name, in: subset).compactMap { links[$0]?.verdicts?.ports }
         guard spoken.count > 1 else { return spoken.first ?? [] }
         var best: [ServicePort: Verdicts.Port] = [:]
         for stated in spoken.joined() {
@@ -92,10 +90,17 @@ extension SidecarCore {
     package enum CalleeDiscovery: Comparable { case complete, unannounced, meeting }
 
     package var acquaintance: CalleeDiscovery {
-        let unknown = callees.values.filter { $0.interest == .anyPort && !$0.isSettled }
+        // Instances that start together must not wait for each other.
+        let unknown = callees.filter { name, callee in
+            callee.interest == .anyPort && !callee.isSettled
+                && (!isSibling(name) || !callee.providers.isEmpty)
+        }.values
         if unknown.isEmpty { return .complete }
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
     }
+
+    /// Whether the callee stands for the other instances of a workload whose instances have addresses of their own.
+    func isSibling(_ name: WorkloadName) -> Bool { statement != nil && name == configuration.workload }
 
     // MARK: Waiting for instances
 
@@ -116,7 +121,9 @@ extension SidecarCore {
 
     /// Whether the callee has opened none of its ports, and may be about to. A name query can wait for that.
     func isStarting(_ name: WorkloadName) -> Bool {
-        guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty else {
+        guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
+            !isSibling(name)
+        else {
             return false
         }
         let allowed = ports(of: name).filter { $0.verdict == .allow }
@@ -151,19 +158,26 @@ extension SidecarCore {
     mutating func place(_ id: FlowHandle) {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
-        if callee.awaited.contains(flow.port), awaitsSuccessor(flow, best?.welcome) {
+        let subset: Subset? = flow.route.subset
+        let awaited =
+            subset?.isVersion == false
+            ? subset.flatMap { callee.routes.subsets[$0]?.awaited } : callee.awaited
+        if awaited?.contains(flow.port) == true, awaitsSuccessor(flow, best?.welcome) {
             callees[flow.workload]?.waiting.append(id)
             return
         }
         let isComplete = callee.isSettled || !isExpecting(callee)
         if let best, isComplete || (best.welcome == .open && splits[flow.workload] == nil) {
-            let hasChoice = best.welcome == .open && callee.sessions.count > 1
+            let hasChoice = best.welcome == .open && callee.sessions.count > 1 && subset?.isInstance != true
             return start(id, on: hasChoice ? choose(for: id) ?? best.link : best.link)
         }
         if best == nil, let refusal = flow.refusal, !isExpecting(callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty
         {
             return cut(id, refusal, tellPeer: false)
+        }
+        if subset == .ownHost, callee.isSettled, !isRun(.ownHost, of: flow.workload) {
+            return cut(id, .unreachable, tellPeer: false)
         }
         callees[flow.workload]?.waiting.append(id)
     }

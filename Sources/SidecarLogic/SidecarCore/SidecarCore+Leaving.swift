@@ -6,7 +6,8 @@
 //   read that as down. It stays announced, so that new callers hear the same, and it takes the flows that still come.
 //
 //   Its callers give their flows to other instances. Where none has the port open, the listener stays and flows wait, until an
-//   instance opens the port or `flowWait` has passed since the old one ended.
+//   instance opens the port or `flowWait` has passed since the old one ended. The address of a single instance, and a port for
+//   the own host, wait in the same way for the successor that they lead to.
 
 import Identity
 import Primitives
@@ -45,17 +46,28 @@ extension SidecarCore {
     /// An instance of the callee has sent verdicts, or is gone.
     mutating func reviewAwaited(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let stated = callee.sessions.flatMap { links[$0]?.verdicts?.ports ?? [] }
-        let left = stated.filter { $0.verdict == .down && $0.isStarting }.map(\.port)
-        guard !left.isEmpty || !callee.awaited.isEmpty else { return }
-        let open = stated.filter { $0.verdict == .allow && !$0.isStarting }.map(\.port)
-        let awaited = callee.awaited.subtracting(open).union(left)
+        let awaited: Set<ServicePort> = reviewed(callee.awaited, of: name, in: nil)
         callees[name]?.awaited = awaited
-        if awaited.isEmpty || !left.isEmpty {
-            timers.remove(.successor(name))
-        } else if timers[.successor(name)] == nil {
-            timers.set(.successor(name), at: now.monotonic + Limits.flowWait)
+        for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) where !subset.isVersion {
+            let awaited: Set<ServicePort> = reviewed(route.awaited, of: name, in: subset)
+            callees[name]?.routes.subsets[subset]?.awaited = awaited
         }
+    }
+
+    private mutating func reviewed(_ before: Set<ServicePort>, of name: WorkloadName, in subset: Subset?)
+        -> Set<ServicePort>
+    {
+        let stated = sessions(of: name, in: subset).flatMap { links[$0]?.verdicts?.ports ?? [] }
+        let left = stated.filter { $0.verdict == .down && $0.isStarting }.map(\.port)
+        guard !left.isEmpty || !before.isEmpty else { return before }
+        let open = stated.filter { $0.verdict == .allow && !$0.isStarting }.map(\.port)
+        let awaited = before.subtracting(open).union(left)
+        if awaited.isEmpty || !left.isEmpty {
+            timers.remove(.successor(name, subset))
+        } else if timers[.successor(name, subset)] == nil {
+            timers.set(.successor(name, subset), at: now.monotonic + Limits.flowWait)
+        }
+        return awaited
     }
 
     /// Whether a flow to an awaited port keeps waiting, given the best availability among the instances.
@@ -64,12 +76,16 @@ extension SidecarCore {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
         // An instance whose ports are discovered names none that its program has yet to open.
-        case .denied?: !ports(of: flow.workload).contains { $0.port == flow.port }
+        case .denied?: !ports(of: flow.workload, in: flow.route.subset).contains { $0.port == flow.port }
         }
     }
 
-    mutating func successorDue(_ name: WorkloadName) {
-        callees[name]?.awaited = []
+    mutating func successorDue(_ name: WorkloadName, _ subset: Subset?) {
+        if let subset {
+            callees[name]?.routes.subsets[subset]?.awaited = []
+        } else {
+            callees[name]?.awaited = []
+        }
         refreshListeners(of: name)
         placeWaiting(for: name)
     }

@@ -39,6 +39,7 @@ extension SidecarCore {
         links[id] = link
         timers.set(.lease(id), at: now.monotonic + Limits.lease)
         armExpiry(of: id)
+        if let statement { effects.append(.send(id, .instance(statement))) }
         stateHead(on: id)
         stateBundle(on: id)
         if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
@@ -100,6 +101,7 @@ extension SidecarCore {
         guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
         let said = links[old]?.verdicts
         if links[new]?.verdicts == nil { links[new]?.verdicts = said }
+        if let statement = links[old]?.route.statement { heard(statement, on: new) }
         if let index = callee.sessions.firstIndex(of: old) {
             if callee.sessions.contains(new) {
                 callees[name]?.sessions.remove(at: index)
@@ -134,6 +136,7 @@ extension SidecarCore {
     mutating func use(_ id: LinkID, for name: WorkloadName) {
         guard let callee = callees[name] else { return }
         if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
+        address(of: links[id]?.route.statement?.tag, of: name)
         callees[name]?.problem = nil
         callees[name]?.isWanted = true
         introduce(id, to: name)
@@ -256,6 +259,7 @@ extension SidecarCore {
         case .head(let head): heard(head, on: id)
         case .policy(.head(let head)): heard(head, on: id)
         case .policy(let message): policyMessage(message, from: .link(id))
+        case .instance(let statement): heard(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
         // The link handles these frames itself, as it does datagrams.
         case .port, .socket, .account, .borrows: break
@@ -361,6 +365,7 @@ extension SidecarCore {
             redecide()
         }
         answered(verdicts.question, by: id, name)
+        reviewInstanceDials()
         // An instance that takes nothing leaves room for another.
         if isUseless(id) { connect(name) }
         settle(name)

@@ -13,6 +13,7 @@ extension SidecarCore {
             if !places.isEmpty { return effects.append(.answer(query, .services(places))) }
         }
         if let answer = addresses(ofGroup: question, query) { return effects.append(.answer(query, answer)) }
+        let spoken: String = question.name
         var question = question
         question.name = fullName(question.name, query)
         if configuration.hasState, question.name == MeshNames.state {
@@ -20,8 +21,10 @@ extension SidecarCore {
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
         }
         switch MeshNames.read(question.name, namespace: namespace) {
-        case .workload(let name): asked(query, question, about: name)
-        case .version(let name, let version): asked(query, question, about: name, version)
+        case .workload(let name): asked(query, question, about: name, .workload(spoken))
+        case .version(let name, let version): asked(query, question, about: name, .version(version))
+        case .instance(let name, let label):
+            asked(query, question, about: name, .instance(label, otherwise: nil))
         case .meshOther:
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
         case .reverse(let address):
@@ -29,22 +32,34 @@ extension SidecarCore {
             if configuration.hasState, address == ranges.own.state.address {
                 return effects.append(.answer(query, .pointer(MeshNames.state)))
             }
-            let asked = addresses?.v4(of: address)
-            let workload = asked.flatMap { addresses?.workload(at: $0) }
-            // A reverse lookup is usually followed by a check that the name has that same address.
-            if let workload, let asked, callers[workload] != nil { callers[workload] = asked }
-            let version = asked.flatMap { addresses?.version(at: $0) }
-            let answer = workload.map {
-                NameAnswer.pointer(MeshNames.spell($0, version: version, namespace: namespace))
-            }
-            effects.append(.answer(query, answer ?? .nameError))
-        case .outside: askedOutside(query, question)
+            effects.append(.answer(query, pointer(to: address)))
+        case .outside:
+            guard spoken == question.name, !egress.isListed(spoken),
+                let (name, subject) = instanceQuery(spoken, query)
+            else { return askedOutside(query, question) }
+            asked(query, question, about: name, subject)
         }
+    }
+
+    private mutating func pointer(to address: IPAddress) -> NameAnswer {
+        guard let asked = addresses?.v4(of: address), let workload = addresses?.workload(at: asked) else {
+            return .nameError
+        }
+        let tag: InstanceTag? = addresses?.instance(at: asked)
+        // A reverse lookup is usually followed by a check that the name has that same address.
+        if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
+            callers[workload] =
+                tag != nil && VirtualAddresses.isLocalHalf(asked) ? VirtualAddresses.localHalf(of: own) : own
+        }
+        return .pointer(
+            MeshNames.spell(
+                workload, version: addresses?.version(at: asked), instance: tag?.label,
+                namespace: configuration.workload.namespace))
     }
 
     /// `db.mesh` for `db`, where that is a workload which this one may know; else, by the host's own search list, a
     /// name that `egress` lists.
-    private func fullName(_ name: String, _ query: QueryID) -> String {
+    func fullName(_ name: String, _ query: QueryID) -> String {
         switch target(of: name, query) {
         case .workload(let workload):
             return MeshNames.spell(workload, namespace: configuration.workload.namespace)
@@ -75,7 +90,7 @@ extension SidecarCore {
     }
 
     /// IPv4 and IPv6 queries alternate, which mustn't bias the choice.
-    private func turn(of query: QueryID, among count: Int) -> Int {
+    func turn(of query: QueryID, among count: Int) -> Int {
         Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
     }
 
@@ -91,7 +106,8 @@ extension SidecarCore {
         var found: [IPAddress] = []
         for case .workload(let name) in targets
         where name == configuration.workload || callees[name]?.listeners.isEmpty == false {
-            guard let address = addresses.address(of: name) else { continue }
+            let isOwn: Bool = name == configuration.workload
+            guard let address = isOwn ? ownAddress?.v4 : addresses.address(of: name) else { continue }
             found.append(
                 wantsV6 ? VirtualAddresses.v6(of: address, domain: addresses.domain) : IPAddress(v4: address))
         }
@@ -107,12 +123,12 @@ extension SidecarCore {
         }
     }
 
-    private func isKnown(_ name: WorkloadName) -> Bool {
+    func isKnown(_ name: WorkloadName) -> Bool {
         name == configuration.workload || callees[name] != nil || callers[name] != nil
     }
 
     private mutating func asked(
-        _ query: QueryID, _ question: NameQuestion, about name: WorkloadName, _ version: VersionPrefix? = nil
+        _ query: QueryID, _ question: NameQuestion, about name: WorkloadName, _ subject: HeldQuery.Subject
     ) {
         guard isKnown(name) else {
             refused(name, question)
@@ -121,8 +137,10 @@ extension SidecarCore {
         guard question.kind == .a || (question.kind == .aaaa && hasIPv6 && !question.isPaired) else {
             return effects.append(.answer(query, .noData))
         }
-        let held = HeldQuery(name: name, version: version, wantsV6: question.kind == .aaaa)
-        guard let callee = callees[name], !callee.isSettled || isStarting(name) else {
+        let held = HeldQuery(name: name, subject: subject, wantsV6: question.kind == .aaaa)
+        guard let callee = callees[name], !callee.isSettled || isStarting(name),
+            !isSibling(name) || !callee.providers.isEmpty
+        else {
             return answer(query, held)
         }
         guard callee.queries.count < Limits.heldQueriesMaximum else {
@@ -139,16 +157,42 @@ extension SidecarCore {
     }
 
     private mutating func answer(_ query: QueryID, _ held: HeldQuery) {
-        if let version = held.version { return answer(query, held, version) }
-        let peer =
-            callees[held.name]?.address ?? (held.name == configuration.workload ? nil : callers[held.name])
-        guard let addresses, let address = peer ?? addresses.address(of: held.name) else {
+        let name: WorkloadName = held.name
+        var found: [UInt32] = []
+        switch held.subject {
+        case .workload(let spoken): if isList(spoken, of: name) { found = list(of: name, query) }
+        case .list: found = list(of: name, query)
+        case .version(let version):
+            guard isRun(.version(version), of: name) else {
+                return effects.append(.answer(query, .nameError))
+            }
+            guard let address = address(of: version, of: name) else {
+                return effects.append(.answer(query, .serverFailure))
+            }
+            found = [address]
+        case .instance(let label, let otherwise):
+            guard let address = address(ofInstance: label, of: name) else {
+                guard let otherwise else { return effects.append(.answer(query, .nameError)) }
+                return askedOutside(query, NameQuestion(kind: held.wantsV6 ? .aaaa : .a, name: otherwise))
+            }
+            found = [address]
+        }
+        if found.isEmpty, let address = address(answering: name) { found = [address] }
+        guard let domain = addresses?.domain, !found.isEmpty else {
             return effects.append(.answer(query, .serverFailure))
         }
-        let answer =
-            held.wantsV6
-            ? VirtualAddresses.v6(of: address, domain: addresses.domain) : IPAddress(v4: address)
-        effects.append(.answer(query, .address(answer)))
+        let all: [IPAddress] = found.map {
+            held.wantsV6 ? VirtualAddresses.v6(of: $0, domain: domain) : IPAddress(v4: $0)
+        }
+        effects.append(.answer(query, all.count == 1 ? .address(all[0]) : .addresses(all)))
+    }
+
+    /// The one address that stands for a workload.
+    private func address(answering name: WorkloadName) -> UInt32? {
+        guard name == configuration.workload else {
+            return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
+        }
+        return (isSibling(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
     }
 
     mutating func answerQueries(about name: WorkloadName) {
@@ -160,16 +204,6 @@ extension SidecarCore {
             timers.remove(.query(query))
             answer(query, question)
         }
-    }
-
-    private mutating func answer(_ query: QueryID, _ held: HeldQuery, _ version: VersionPrefix) {
-        guard isRun(version, of: held.name) else { return effects.append(.answer(query, .nameError)) }
-        guard let address = address(of: version, of: held.name), let domain = addresses?.domain else {
-            return effects.append(.answer(query, .serverFailure))
-        }
-        let answer =
-            held.wantsV6 ? VirtualAddresses.v6(of: address, domain: domain) : IPAddress(v4: address)
-        effects.append(.answer(query, .address(answer)))
     }
 
     /// Held long enough: the address is answered without a listener behind it.
@@ -185,23 +219,23 @@ extension SidecarCore {
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let wanted = isStopping ? [] : wantedListeners(of: callee, name).union(callee.awaited)
-        for address in listeningAddresses(of: callee) {
-            for port in callee.listeners.subtracting(wanted).sorted() {
-                effects.append(.unlisten(address, port))
-            }
-            for port in wanted.subtracting(callee.listeners).sorted() {
-                effects.append(.listen(address, port))
-            }
-        }
+        changeListeners(at: callee.address, from: callee.listeners, to: wanted)
         callees[name]?.listeners = wanted
-        refreshVersionListeners(of: name)
+        refreshSubsetListeners(of: name)
     }
 
-    func listeningAddresses(of callee: Callee) -> [IPAddress] {
-        var v4 = [IPAddress(v4: callee.address)]
-        if let alias = ranges.alias { v4.append(IPAddress(v4: alias.twin(of: callee.address))) }
-        guard hasIPv6, let addresses else { return v4 }
-        return v4 + [VirtualAddresses.v6(of: callee.address, domain: addresses.domain)]
+    /// Changes the listeners at an address, and at its twins.
+    mutating func changeListeners(
+        at address: UInt32, from open: Set<ServicePort>, to wanted: Set<ServicePort>
+    ) {
+        guard open != wanted else { return }
+        var all: [IPAddress] = [IPAddress(v4: address)]
+        if let alias = ranges.alias { all.append(IPAddress(v4: alias.twin(of: address))) }
+        if let twin = ipv6Twin(of: all[0]) { all.append(twin) }
+        for address in all {
+            for port in open.subtracting(wanted).sorted() { effects.append(.unlisten(address, port)) }
+            for port in wanted.subtracting(open).sorted() { effects.append(.listen(address, port)) }
+        }
     }
 
     /// Whether this is the address of a workload that `calls` names.
@@ -221,10 +255,9 @@ extension SidecarCore {
         hasIPv6 = true
         for name in callees.keys.sorted() {
             guard let callee = callees[name] else { continue }
-            let address = VirtualAddresses.v6(of: callee.address, domain: addresses.domain)
-            for port in callee.listeners.sorted() { effects.append(.listen(address, port)) }
-            for (address, port) in versionListeners(of: callee) where address.isV6 {
-                effects.append(.listen(address, port))
+            for (address, ports) in listeners(of: callee) {
+                let twin: IPAddress = VirtualAddresses.v6(of: address, domain: addresses.domain)
+                for port in ports.sorted() { effects.append(.listen(twin, port)) }
             }
         }
     }
@@ -248,7 +281,7 @@ extension SidecarCore {
     mutating func openCallees() {
         guard addresses != nil else { return }
         var hasNew = false
-        for (name, interest) in configuration.interests where callees[name] == nil {
+        for (name, interest) in interests where callees[name] == nil {
             guard let (address, isNew) = addresses?.assign(peer: name) else { continue }
             hasNew = hasNew || isNew
             callees[name] = Callee(interest: interest, address: address)
@@ -259,20 +292,24 @@ extension SidecarCore {
             // A program may know its address from an earlier run, or from somebody else, and never ask for the
             // name. Ports that `calls` names have listeners; others are known once the callee says them.
             let isPublished = configuration.publish.contains { $0.callee == name }
-            if callees[name]?.interest == .anyPort || isPublished { want(name) }
+            if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
+                callees[name]?.routes.subsets[.ownHost] == nil
+            {
+                callees[name]?.routes.subsets[.ownHost] = SubsetRoute(isWanted: true)
+            }
+            if callees[name]?.interest == .anyPort || isPublished || isSibling(name) { want(name) }
         }
     }
 
     mutating func persistAddresses() {
         if let addresses { effects.append(.persistAddresses(addresses.encoded())) }
     }
-}
 
-extension WorkloadConfiguration {
     /// `calls`, gathered by callee; a call without a port covers those with one.
     var interests: [WorkloadName: CallInterest] {
         var interests: [WorkloadName: CallInterest] = [:]
-        for call in calls where call.target != workload || callsOwnInstances {
+        let callsOwn: Bool = configuration.callsOwnInstances || statement != nil
+        for call in configuration.calls where call.target != configuration.workload || callsOwn {
             switch (interests[call.target], call.port) {
             case (.anyPort?, _): break
             case (_, nil): interests[call.target] = .anyPort

@@ -15,8 +15,8 @@ extension SidecarCore {
         let twin = IPAddress(v4: number)
         if twin == ranges.own.nameService.address { return true }
         if twin == ranges.own.state.address { return configuration.hasState }
-        guard let name = addresses?.workload(at: number), let callee = callees[name] else { return false }
-        return callee.sessions.contains { id in
+        guard let name = addresses?.workload(at: number) else { return false }
+        return sessions(of: name, in: subset(at: number)).contains { id in
             guard let link = links[id], !link.hearing.isMute, let ports = link.verdicts?.ports else {
                 return false
             }
@@ -31,6 +31,7 @@ extension SidecarCore {
             let callee = callees[name]
         else { return }
         if callee.sessions.isEmpty { want(name) }
+        if let subset = subset(at: number) { want(subset, of: name) }
         for link in callee.sessions { awaitWord(of: link) }
     }
 }

@@ -39,6 +39,7 @@ extension SidecarCore {
             source: client, destination: Endpoint(IPAddress(v4: callee.address), line.target),
             phase: .waiting, since: now.monotonic)
         flow.entrance = line
+        if line.isOnOwnHost { flow.route.subset = .ownHost }
         begin(id, flow)
     }
 

@@ -21,6 +21,7 @@ extension SidecarCore {
     struct HeldDials {
         struct Dial {
             var id: HeldDialID
+            var address: UInt32
             var port: ServicePort
         }
 
@@ -35,19 +36,23 @@ extension SidecarCore {
 
     mutating func held(_ id: HeldDialID, _ dial: RefusedDial) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
-        guard !isStopping, let address = addresses?.v4(of: dial.destination.address),
-            let name = addresses?.workload(at: address), let callee = callees[name],
-            callee.interest.covers(port), !callee.sessions.isEmpty, !isHeard(port, of: callee, at: address),
+        guard !isStopping, let address = addresses?.v4(of: dial.destination.address) else {
+            return effects.append(.releaseDial(id))
+        }
+        if holdForInstance(id, at: address) { return }
+        guard let name = addresses?.workload(at: address), let callee = callees[name],
+            callee.interest.covers(port), !sessions(of: name, in: subset(at: address)).isEmpty,
+            !isHeard(port, of: callee, at: address),
             callee.held.asked.count + callee.held.next.count < Limits.heldDialsMaximum
         else { return effects.append(.releaseDial(id)) }
-        callees[name]?.held.next.append(HeldDials.Dial(id: id, port: port))
+        callees[name]?.held.next.append(HeldDials.Dial(id: id, address: address, port: port))
         if callee.held.asked.isEmpty { askWhereItListens(name) }
     }
 
     /// Whether there is a listener by now.
     private func isHeard(_ port: ServicePort, of callee: Callee, at address: UInt32) -> Bool {
         if callee.address == address { return callee.listeners.contains(port) }
-        return callee.routes.versions.values.contains { $0.address == address && $0.listeners.contains(port) }
+        return callee.routes.subsets.values.contains { $0.address == address && $0.listeners.contains(port) }
     }
 
     private mutating func askWhereItListens(_ name: WorkloadName) {
@@ -102,11 +107,11 @@ extension SidecarCore {
     /// Releases the held dials whose port has a listener.
     private mutating func releaseHeard(_ name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let heard = callee.listeners.union(callee.routes.versions.values.flatMap(\.listeners))
-        for dial in callee.held.asked where heard.contains(dial.port) {
-            effects.append(.releaseDial(dial.id))
-        }
-        callees[name]?.held.asked.removeAll { heard.contains($0.port) }
+        let heard: [HeldDialID] = callee.held.asked.filter { isHeard($0.port, of: callee, at: $0.address) }
+            .map(\.id)
+        for id in heard { effects.append(.releaseDial(id)) }
+        let released = Set(heard)
+        callees[name]?.held.asked.removeAll { released.contains($0.id) }
         if callees[name]?.held.asked.isEmpty == true { questionDue(name) }
     }
 

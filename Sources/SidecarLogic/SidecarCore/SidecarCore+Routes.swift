@@ -16,7 +16,7 @@ extension SidecarCore {
         var experiences: [InstancePort: InstanceStatistics] = [:]
         /// Begins with the first flow that has a choice of versions.
         var spread: FlowSpread?
-        var versions: [VersionPrefix: VersionAddress] = [:]
+        var subsets: [Subset: SubsetRoute] = [:]
     }
 
     struct InstancePort: Hashable {
@@ -26,6 +26,8 @@ extension SidecarCore {
 
     struct LinkRoute {
         var version: VersionPrefix?
+        /// Nil for an instance with its workload's address.
+        var statement: InstanceStatement?
         /// As it was announced when the session began.
         var zone: Zone?
         /// The number by which this sidecar knows its caller.
@@ -35,8 +37,8 @@ extension SidecarCore {
     }
 
     struct FlowRoute {
-        /// Set if the flow was dialled by the name of a version.
-        var version: VersionPrefix?
+        /// Set if the flow is for some of the instances alone.
+        var subset: Subset?
         /// The point that selects the flow's share; it stays the same if the flow moves.
         var point: UInt64?
         /// The instance that has the flow, or is asked.
@@ -55,7 +57,7 @@ extension SidecarCore {
         let all = candidates(for: flow)
         guard all.count > 1 else { return all.first?.link }
         var split: (shares: VersionShares, point: UInt64)?
-        if flow.route.version == nil, let shares = splits[flow.workload] {
+        if flow.route.subset?.isVersion != true, let shares = splits[flow.workload] {
             let point = flow.route.point ?? nextPoint(of: flow.workload)
             flows[id]?.route.point = point
             split = (shares, point)
@@ -65,7 +67,7 @@ extension SidecarCore {
 
     private func candidates(for flow: Flow) -> [InstanceChoice.Candidate] {
         (callees[flow.workload]?.sessions ?? []).compactMap { id in
-            guard !flow.refusals.contains(id), has(flow.route.version, id),
+            guard !flow.refusals.contains(id), has(flow.route.subset, id),
                 welcome(flow.port, on: id) == .open
             else { return nil }
             return candidate(id, flow.workload, flow.port)
@@ -112,11 +114,6 @@ extension SidecarCore {
         }
         let first = numbers.min { $0.0.bytes.lexicographicallyPrecedes($1.0.bytes) }
         return first.map { FlowSpread(caller: UInt64($0.1)) } ?? FlowSpread(at: chances.next())
-    }
-
-    func has(_ version: VersionPrefix?, _ id: LinkID) -> Bool {
-        guard let version else { return true }
-        return links[id]?.route.version.map(version.covers) ?? false
     }
 
     func locality(of id: LinkID) -> Locality {

@@ -48,6 +48,7 @@ extension SidecarCore {
             persistAddresses()
         }
         addresses?.alias = ranges.alias
+        takeInstanceAddress(in: domain)
     }
 
     // MARK: Announcing
@@ -95,15 +96,21 @@ extension SidecarCore {
         if topic == TopicName.channels(configuration.workload.namespace) {
             announcement.mark(subscribes: configuration.subscribes, key: credential.discoveryKey)
         }
+        if topic == TopicName.service(configuration.workload) { announcement.mark(tag: statement?.tag) }
         announcement.mark(zone: endpoints.zone)
-        if endpoints.zone != nil, let bytes = try? announcement.signed(by: credential.signingKey) {
-            return bytes
-        }
-        // Long names and many addresses may leave no room for the zone.
-        announcement.mark(zone: nil)
-        do { return try announcement.signed(by: credential.signingKey) } catch {
-            log(.error, "can't announce: \(error)")
-            return nil
+        // Long names and many addresses may leave no room for the zone, and then for the last addresses.
+        while true {
+            do { return try announcement.signed(by: credential.signingKey) } catch {
+                if announcement.zone != nil {
+                    announcement.mark(zone: nil)
+                } else if announcement.tag != nil, announcement.endpoints.count > 1 {
+                    announcement.endpoints.removeLast()
+                    announcement.mark(relays: endpoints.relays)
+                } else {
+                    log(.error, "can't announce: \(error)")
+                    return nil
+                }
+            }
         }
     }
 

@@ -22,7 +22,7 @@
 //
 //   The parts: SidecarCore+Names (questions, callees, listeners), +Dialling (announcements, dials), +Links
 //   (sessions, heads, verdicts), +Instances (which of a callee's takes a flow), +Routes, +Experience and +Versions
-//   (by what it is chosen), +Shown (what is told of them), +Reach (callees that can't be dialled),
+//   (by what it is chosen), +Subsets and +InstanceNames (addresses of some instances), +Shown (what is told of them), +Reach (callees that can't be dialled),
 //   +Questions (connections that find no listener), +Flows (permits and their ends), +Standing (certificates, announcing),
 //   +Leaving (instances that are replaced), +Renewal (ends of certificates), +Configuration (reload), +Policy (the signed policy), MeshStatus (what
 //   the admin socket shows).
@@ -41,6 +41,11 @@ package struct SidecarCore {
     package internal(set) var renewalProblem: String?
     /// Set before the first certificate comes.
     package var ranges = LaunchRanges()
+    /// Set before the first certificate comes, where this instance has an address of its own.
+    package var statement: InstanceStatement?
+    var ownInstanceAddress: UInt32?
+    /// Dials that wait for a session with the instance at their address.
+    var instanceDials: [HeldDialID: UInt32] = [:]
     var addresses: VirtualAddresses?
     /// The table of an earlier incarnation, taken over once the trust domain is known.
     let restoredAddresses: VirtualAddresses?
@@ -157,7 +162,8 @@ package struct SidecarCore {
         case ports
         case question(WorkloadName)
         case word(LinkID)
-        case successor(WorkloadName)
+        indirect case successor(WorkloadName, Subset?)
+        case instanceDial(HeldDialID)
 
         /// Each flow sets and removes its three timers; see `CountedName`.
         func _rawHashValue(seed: Int) -> Int {
@@ -195,7 +201,7 @@ package struct SidecarCore {
     package var configuration: WorkloadConfiguration { authorizer.configuration }
     package var decisionEpoch: DecisionEpoch { authorizer.gate.epoch }
     package var ownAddress: IPAddress? {
-        addresses?.address(of: configuration.workload).map { IPAddress(v4: $0) }
+        (ownInstanceAddress ?? addresses?.address(of: configuration.workload)).map { IPAddress(v4: $0) }
     }
 
     /// Where a delivery goes. Mutating, like all of the shell's per-flow queries: a non-mutating call would copy the core.
@@ -313,7 +319,8 @@ package struct SidecarCore {
             case .ports: lookForPorts()
             case .question(let callee): questionDue(callee)
             case .word(let link): wordDue(link)
-            case .successor(let callee): successorDue(callee)
+            case .successor(let callee, let subset): successorDue(callee, subset)
+            case .instanceDial(let dial): releaseInstanceDial(dial)
             }
         }
     }
@@ -351,9 +358,17 @@ extension SidecarCore {
 
     /// A question that waits for its callee's verdicts.
     struct HeldQuery {
+        enum Subject {
+            /// The workload, by the name that the program has asked for.
+            case workload(String)
+            case version(VersionPrefix)
+            case list
+            /// `otherwise` is looked up outside the mesh where no instance has the label.
+            case instance(String, otherwise: String?)
+        }
+
         var name: WorkloadName
-        /// Where it is for the instances of one version.
-        var version: VersionPrefix?
+        var subject: Subject
         var wantsV6: Bool
     }
 

@@ -111,6 +111,8 @@ package enum ControlFrame: Hashable, Sendable {
     case account(StreamID, FlowAccount)
     /// Whether the sender has room for further connections of callers.
     case borrows(Bool)
+    /// The sender has an address of its own.
+    indirect case instance(InstanceStatement)
     case goodbye(CloseReason)
     /// A message between two replicas of one workload's state, as StateGossip encodes it.
     case state([UInt8])
@@ -135,6 +137,7 @@ extension ControlFrame {
         case .socket(let stream): pending.append(.socket, stream)
         case .borrows(let hasRoom): pending.append(.socket, StreamID(number: 0), [hasRoom ? 1 : 0])
         case .account(let stream, let account): pending.append(.account, stream, account.encoded)
+        case .instance(let statement): pending.append(.instance, StreamID(number: 0), statement.encoded)
         case .goodbye(let reason): pending.append(.goodbye, StreamID(number: 0), [reason.rawValue])
         case .state(let message): pending.append(.state, StreamID(number: 0), message)
         }
@@ -160,6 +163,7 @@ extension ControlFrame {
             case .port: return body.count < 2 ? nil : .port(stream, body.bigEndian(at: 0, as: UInt16.self))
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
             case .account: return FlowAccount(reading: body).map { .account(stream, $0) }
+            case .instance: return InstanceStatement(parsing: body).map { .instance($0) }
             case .goodbye: return .goodbye(try reason(body))
             case .state: return .state(Array(body))
             case .data, .datagram, .end, .credit, .ping, .pong, .rekey1, .rekey2, .rekey3, .rekeyed:

@@ -44,6 +44,8 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case socket = 0x83
     /// Facts that only the callee's sidecar can know of such a stream, before it ends it.
     case account = 0x84
+    /// The sender's `InstanceStatement`. A peer that doesn't know it sees the sender at its workload's address.
+    case instance = 0x85
 }
 
 package struct FrameHeader: Hashable, Sendable {

@@ -119,7 +119,8 @@ extension Session {
             // This stream is refused, and the others go on.
             try begin(header.stream)
             ControlFrame.reset(header.stream, .unreachable).encode(into: &pending)
-        case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .port, .socket, .account,
+        case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .instance, .port, .socket,
+            .account,
             .goodbye, .state:
             guard let frame = try ControlFrame.decode(type, header.stream, body) else { return nil }
             return try readControl(frame)
@@ -148,7 +149,7 @@ extension Session {
             guard let stream = try stream(id) else { return nil }
             remove(stream)
             return .control(frame)
-        case .calls, .ask, .verdicts, .head, .policy, .bundle, .borrows, .goodbye, .state:
+        case .calls, .ask, .verdicts, .head, .policy, .bundle, .borrows, .instance, .goodbye, .state:
             return .control(frame)
         }
     }

@@ -92,6 +92,10 @@ package struct ConfigurationKey: Sendable {
     /// Gives the second configuration the first one's value; of a list: the entries that it lacks.
     package let extend: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
 
+    /// Whether a written config has the key only where it is set. Hosts of 0.2.0 read the configs of orders, and refuse a key
+    /// that they don't know.
+    package private(set) var isWrittenOnlyIfSet = false
+
     package var isList: Bool {
         switch form {
         case .texts, .pairs, .ports, .callers, .publications, .sites, .channels, .programs: true
@@ -131,6 +135,20 @@ package indirect enum ConfigurationValue: Sendable {
 
 extension ConfigurationKey {
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
+
+    /// A key that is `true`, `false`, or left to `mesh apply`, which puts its decision beside the order's config.
+    static func decision(_ name: String, _ field: Field<Bool?>, _ change: Change, _ explanation: String)
+        -> ConfigurationKey
+    {
+        var key: ConfigurationKey = single(
+            name, field, change, example: "true", explanation,
+            value: { .text($0.map { $0 ? "true" : "false" } ?? "auto") },
+            read: { (text, _) throws(ConfigurationError) in
+                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.flag(text, of: name)
+            })
+        key.isWrittenOnlyIfSet = true
+        return key
+    }
 
     /// A key with a single value. If it is given twice, the later value wins.
     static func single<Value: Equatable & Sendable>(

@@ -93,13 +93,10 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.stopSignal(text)
             }),
-        .single(
-            "init", \.hasInit, .atNextStart, example: "true",
-            "Whether an image's program runs below an init that reaps orphans, and not as [process 1](IMAGES.md#process-1).",
-            value: { .text($0.map { $0 ? "true" : "false" } ?? "auto") },
-            read: { (text, _) throws(ConfigurationError) in
-                text.lowercased() == "auto" ? nil : try ConfigurationGrammar.flag(text, of: "init")
-            }),
+        .decision(
+            "init", \.hasInit, .atNextStart,
+            "Whether an image's program runs below an init that reaps orphans, and not as [process 1](IMAGES.md#process-1)."
+        ),
     ]
 
     static let knownNames: [ConfigurationKey] = [
@@ -115,7 +112,13 @@ extension ConfigurationKey {
             replaces: { $0.name == $1.name },
             read: { (text, names) throws(ConfigurationError) in
                 try ConfigurationGrammar.knownName(text, namespace: names.namespace)
-            })
+            }),
+        .decision(
+            "instance-addresses", \.hasInstanceAddresses, .ofKeeping,
+            """
+            Whether each of several instances has [an address and a name of its own](NETWORKING.md#instances). Services of \
+            compose files and manifests have them, unless release 0.2.0 began them.
+            """),
     ]
 
     static let places: [ConfigurationKey] = [

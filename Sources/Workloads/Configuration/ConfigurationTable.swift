@@ -164,7 +164,7 @@ extension ConfigurationKey {
             The ports of the host that lead to the program, for clients outside the mesh: `8080`, `443:8443` (the host's, \
             then the program's), `127.0.0.1:80:8080` or `53/udp`. `{port: 443, to: 8443, from: [192.0.2.0/24]}` takes \
             connections of those networks alone; `proxy: v2` (or `v1`) tells the program of its clients by the PROXY \
-            protocol, and `accept-proxy: true` requires such a header from the clients. `443:web:8443` leads to a workload \
+            protocol, and `accept-proxy: true` requires such a header from the clients. With `own-host: true` only the instance on the port's own host answers. `443:web:8443` leads to a workload \
             that `calls` names; a launch with such lines alone needs no command.
             """,
             value: { $0.value },

@@ -22,6 +22,8 @@ package struct Publication: Hashable, Sendable {
     package var callee: WorkloadName?
     /// Whether `mesh forward` opened it. Its clients count as the user, and not as clients from outside.
     package var isForwarded = false
+    /// Whether only an instance on the port's own host answers.
+    package var isOnOwnHost = false
 
     package init(
         address: IPAddress? = nil, port: ServicePort, target: UInt16, callee: WorkloadName? = nil
@@ -42,7 +44,13 @@ package struct Publication: Hashable, Sendable {
     /// The spelling with its options, as `--publish` takes it.
     package var text: String {
         spelling + from.map { ",from=\($0)" }.joined() + (header == .none ? "" : ",proxy=\(header)")
-            + (expectsHeader ? ",accept-proxy" : "")
+            + (expectsHeader ? ",accept-proxy" : "") + (isOnOwnHost ? ",own-host" : "")
+    }
+
+    package var onAnyHost: Publication {
+        var line: Publication = self
+        line.isOnOwnHost = false
+        return line
     }
 
     private var destination: String { callee.map { "\($0):\(target)" } ?? "\(target)" }
@@ -69,7 +77,7 @@ extension Publication {
     private static let form =
         "write 8080, 443:8443 or 127.0.0.1:80:8080: the host's port first, then the program's"
 
-    /// `[ADDRESS:][PORT:[WORKLOAD:]]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy]`
+    /// `[ADDRESS:][PORT:[WORKLOAD:]]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy][,own-host]`
     ///
     /// - Parameter namespace: of a workload that names none.
     package init(parsing text: String, namespace: String = "default") throws(ConfigurationError) {
@@ -154,11 +162,13 @@ extension Publication {
         case ("from", 2): from.append(try IPNetwork(parsing: parts[1]))
         case ("proxy", 2): header = try Publication.header(parts[1])
         case ("accept-proxy", 1): expectsHeader = true
-        case ("accept-proxy", 2): expectsHeader = try Publication.flag(parts[1])
+        case ("accept-proxy", 2): expectsHeader = try Publication.flag(parts[1], of: parts[0])
+        case ("own-host", 1): isOnOwnHost = true
+        case ("own-host", 2): isOnOwnHost = try Publication.flag(parts[1], of: parts[0])
         default:
             throw ConfigurationError(
                 "\"\(option)\" isn't known of a published port",
-                fix: "use from=192.0.2.0/24, proxy=v1, proxy=v2 or accept-proxy")
+                fix: "use from=192.0.2.0/24, proxy=v1, proxy=v2, accept-proxy or own-host")
         }
     }
 
@@ -171,11 +181,11 @@ extension Publication {
         }
     }
 
-    private static func flag(_ text: String) throws(ConfigurationError) -> Bool {
+    private static func flag(_ text: String, of option: String) throws(ConfigurationError) -> Bool {
         switch text.lowercased() {
         case "true", "yes", "on": return true
         case "false", "no", "off": return false
-        default: throw ConfigurationError("accept-proxy is \"\(text)\"", fix: "use true or false")
+        default: throw ConfigurationError("\(option) is \"\(text)\"", fix: "use true or false")
         }
     }
 
@@ -188,6 +198,7 @@ extension Publication {
         if !from.isEmpty { fields.append(("from", .list(from.map { .text($0.description) }))) }
         if header != .none { fields.append(("proxy", .text("\(header)"))) }
         if expectsHeader { fields.append(("accept-proxy", .text("true"))) }
+        if isOnOwnHost { fields.append(("own-host", .text("true"))) }
         return .fields(fields)
     }
 }
@@ -203,7 +214,7 @@ extension Publication {
                 .unsigned(UInt64(port.protocol.rawValue)), .unsigned(UInt64(target)),
                 .texts(from.map(\.description)), .unsigned(UInt64(header.rawValue)),
                 .bool(expectsHeader),
-            ] + further)
+            ] + further + (isOnOwnHost ? [.bool(true)] : []))
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -215,7 +226,8 @@ extension Publication {
         from = try fields.texts(4, as: IPNetwork.init(parsing:))
         header = try fields.choice(5)
         expectsHeader = try fields.bool(6)
-        guard fields.has(7) else { return }
+        isOnOwnHost = fields.isTrue(7) || fields.isTrue(10)
+        guard fields.has(7), !fields.isTrue(7) else { return }
         callee = try fields.workload(7)
         isForwarded = try fields.bool(9)
     }

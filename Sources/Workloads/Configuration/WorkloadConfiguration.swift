@@ -134,6 +134,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var image = ImageSettings()
     /// Whether programs of images run below init, and not as process 1; nil if the file doesn't say.
     package var hasInit: Bool?
+    /// Whether each of several instances has an address of its own; nil if the file doesn't say.
+    package var hasInstanceAddresses: Bool?
     /// The workload's aliases for others, besides their names in the mesh.
     package var names: [KnownName] = []
     package var placement = PlacementSettings()
@@ -234,6 +236,7 @@ extension WorkloadConfiguration {
         static let limits: UInt64 = 70
         static let recordBound: UInt64 = 96
         static let hasInit: UInt64 = 98
+        static let hasInstanceAddresses: UInt64 = 100
     }
 
     package static let schema: UInt64 = 1
@@ -283,6 +286,7 @@ extension WorkloadConfiguration {
         if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
         if image != ImageSettings() { fields[Key.image] = image.item }
         fields[Key.hasInit] = hasInit.map { .bool($0) }
+        fields[Key.hasInstanceAddresses] = hasInstanceAddresses.map { .bool($0) }
         if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
         if placement != PlacementSettings() { fields[Key.placement] = placement.item }
         if limits.isSet { fields[Key.limits] = limits.item }
@@ -367,6 +371,9 @@ extension WorkloadConfiguration {
         needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
         if let item = fields[Key.image] { image = try ImageSettings(item) }
         if fields.has(Key.hasInit) { hasInit = try fields.bool(Key.hasInit, "init") }
+        if fields.has(Key.hasInstanceAddresses) {
+            hasInstanceAddresses = try fields.bool(Key.hasInstanceAddresses, "instance-addresses")
+        }
         if fields.has(Key.names) {
             names = try fields.texts(Key.names, "names") {
                 try ConfigurationGrammar.knownName($0, namespace: workload.namespace)

@@ -1,4 +1,4 @@
-// The names of the mesh in DNS: `web.mesh`, `web.shop.mesh`, `web.v--2.mesh`, and reverse lookups.
+// The names of the mesh in DNS: `web.mesh`, `web.shop.mesh`, `web.v--2.mesh`, `web.i--2.mesh`, and reverse lookups.
 
 import Identity
 import Primitives
@@ -8,12 +8,18 @@ package enum MeshNames {
     package static let state = "state.mesh"
     /// The prefix of a version's label.
     static let versionMark = "v--"
+    /// The prefix of an instance's label.
+    static let instanceMark = "i--"
+    /// `tasks.web` lists the instances of `web`, as under swarm.
+    package static let listPrefix = "tasks."
 
     /// A question's name, as far as the mesh knows such names.
     package enum Reading: Hashable, Sendable {
         case workload(WorkloadName)
         /// A workload's instances that have a version: `web.v--2.mesh`, `web.v--2.shop.mesh`.
         case version(WorkloadName, VersionPrefix)
+        /// A single instance, by its label: `web.i--2.mesh`, `web.i--2.shop.mesh`.
+        case instance(WorkloadName, String)
         /// `mesh` itself, or a name under it that no workload can have.
         case meshOther
         /// An address under in-addr.arpa or ip6.arpa.
@@ -33,7 +39,7 @@ package enum MeshNames {
         let labels = name.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         if labels.last == "mesh" {
             let labels = labels.map(dashed)
-            if let version = version(labels, namespace: namespace) { return version }
+            if let subset = subset(labels, namespace: namespace) { return subset }
             let workload: WorkloadName? =
                 switch labels.count {
                 case 2: try? WorkloadName(namespace: namespace, name: labels[0])
@@ -56,20 +62,43 @@ package enum MeshNames {
         return .outside
     }
 
-    private static func version(_ labels: [String], namespace: String) -> Reading? {
-        guard labels.count == 3 || labels.count == 4, labels[1].hasPrefix(versionMark),
-            let version = VersionPrefix(String(labels[1].dropFirst(versionMark.utf8.count))),
+    private static func subset(_ labels: [String], namespace: String) -> Reading? {
+        guard labels.count == 3 || labels.count == 4,
             let workload = try? WorkloadName(
                 namespace: labels.count == 3 ? namespace : labels[2], name: labels[0])
         else { return nil }
-        return .version(workload, version)
+        let rest = String(labels[1].dropFirst(versionMark.utf8.count))
+        if labels[1].hasPrefix(versionMark) { return VersionPrefix(rest).map { .version(workload, $0) } }
+        return labels[1].hasPrefix(instanceMark) && InstanceTag.isLabel(rest)
+            ? .instance(workload, rest) : nil
+    }
+
+    /// The instances that `web-2`, `shop-web-2` or `shop_web_2` may stand for, the longest workload's name first.
+    package static func instances(called name: String, namespace: String)
+        -> [(workload: WorkloadName, label: String, hasProject: Bool)]
+    {
+        guard !name.contains(".") else { return [] }
+        let whole: String = dashed(name)
+        let short: [String] =
+            whole.hasPrefix(namespace + "-") ? [String(whole.dropFirst(namespace.count + 1))] : []
+        return ([whole] + short).flatMap { text in
+            text.indices.reversed().filter { text[$0] == "-" }.compactMap { dash in
+                // A hostname has two dashes where one would hide another workload.
+                let label = String(text[dash...].drop { $0 == "-" })
+                guard InstanceTag.isLabel(label),
+                    let workload = try? WorkloadName(namespace: namespace, name: String(text[..<dash]))
+                else { return nil }
+                return (workload, label, text != whole)
+            }
+        }
     }
 
     /// The name that a PTR question is answered with, as the asking workload would write it.
     package static func spell(
-        _ workload: WorkloadName, version: VersionPrefix? = nil, namespace: String
+        _ workload: WorkloadName, version: VersionPrefix? = nil, instance: String? = nil, namespace: String
     ) -> String {
-        let mark = version.map { ".\(versionMark)\($0.label)" } ?? ""
+        let mark =
+            version.map { ".\(versionMark)\($0.label)" } ?? instance.map { ".\(instanceMark)\($0)" } ?? ""
         let space = workload.namespace == namespace ? "" : ".\(workload.namespace)"
         return "\(workload.name)\(mark)\(space).mesh"
     }

@@ -11,6 +11,9 @@
 //   The instances of one version (`web.v--2.mesh`) have an address of their own, found in the same way.
 //   So have other instances of one's own workload, since the own address never leaves the program's network.
 //
+//   A single instance's address is the hash of its tag, and is never probed for. Its sidecar states the tag again to a replaced
+//   sidecar, so these rows aren't kept on disk.
+//
 //   On the veth datapath each also has an IPv6 address: 40 bits of the domain's id make a unique local
 //   /48 (RFC 4193), the same 16 bits of offset end it, and the upper /49 is the local half.
 
@@ -39,6 +42,12 @@ package struct VirtualAddresses: Sendable {
     private var addressOfVersion: [VersionName: UInt32] = [:]
     private var versionAt: [UInt32: VersionPrefix] = [:]
 
+    private var instanceAt: [UInt32: (workload: WorkloadName, tag: InstanceTag)] = [:]
+    /// In the order in which they were first seen.
+    private var instancesOf: [WorkloadName: [InstanceTag: (address: UInt32, order: Int)]] = [:]
+    /// The most rows for one workload's instances, so that no peer fills the table.
+    private static let instancesMaximum = 2_048
+
     private struct VersionName: Hashable {
         var workload: WorkloadName
         var version: VersionPrefix
@@ -54,9 +63,11 @@ package struct VirtualAddresses: Sendable {
 
     /// Where the table would put `workload` if nothing else were in it: one's own address.
     package static func preferred(
-        _ workload: WorkloadName, domain: TrustDomainID, in range: MeshRange = .original
+        _ workload: WorkloadName, instance: InstanceTag? = nil, domain: TrustDomainID,
+        in range: MeshRange = .original
     ) -> UInt32 {
-        let hash = BLAKE2b.hash(Array(workload.description.utf8), key: domain.bytes, count: 16).prefix(8)
+        let name: String = workload.description + (instance.map { " \($0.label) \($0.salt)" } ?? "")
+        let hash = BLAKE2b.hash(Array(name.utf8), key: domain.bytes, count: 16).prefix(8)
         let number = hash.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         return range.first + firstOffset + UInt32(number % UInt64(count))
     }
@@ -90,6 +101,36 @@ package struct VirtualAddresses: Sendable {
         return (address, true)
     }
 
+    /// The address of one instance; nil where another row has that.
+    package mutating func assign(_ workload: WorkloadName, instance tag: InstanceTag) -> UInt32? {
+        if let known = instancesOf[workload]?[tag] { return known.address }
+        let address: UInt32 = VirtualAddresses.preferred(workload, instance: tag, domain: domain, in: range)
+        guard !isTaken(address), instancesOf[workload]?.count ?? 0 < VirtualAddresses.instancesMaximum else {
+            return nil
+        }
+        instancesOf[workload, default: [:]][tag] = (address, instanceAt.count)
+        instanceAt[address] = (workload, tag)
+        return address
+    }
+
+    /// The tag with this label that was seen last for the first time.
+    package func tag(of workload: WorkloadName, label: String) -> InstanceTag? {
+        instancesOf[workload]?.filter { $0.key.label == label }.max { $0.value.order < $1.value.order }?.key
+    }
+
+    package func instance(at address: UInt32) -> InstanceTag? { instanceRow(at: address)?.tag }
+
+    private func instanceRow(at address: UInt32) -> (workload: WorkloadName, tag: InstanceTag)? {
+        instanceAt.isEmpty ? nil : instanceAt[address] ?? instanceAt[address &- VirtualAddresses.localOffset]
+    }
+
+    private func isTaken(_ address: UInt32) -> Bool {
+        workloadAt[address] != nil || instanceAt[address] != nil
+    }
+
+    /// Whether the table could give this address to a workload or an instance.
+    package func isOfWorkloads(_ address: UInt32) -> Bool { address &- first < VirtualAddresses.count }
+
     private mutating func take(_ address: UInt32, for name: VersionName) {
         addressOfVersion[name] = address
         workloadAt[address] = name.workload
@@ -97,9 +138,9 @@ package struct VirtualAddresses: Sendable {
     }
 
     private func free(from preferred: UInt32) -> UInt32? {
-        guard workloadAt.count < VirtualAddresses.count else { return nil }
+        guard workloadAt.count + instanceAt.count < VirtualAddresses.count else { return nil }
         var offset = preferred - first
-        while workloadAt[first + offset] != nil {
+        while isTaken(first + offset) {
             offset = (offset + 1) % VirtualAddresses.count
         }
         return first + offset
@@ -115,10 +156,11 @@ package struct VirtualAddresses: Sendable {
     /// The workload that has `address` as its address or local half.
     package func workload(at address: UInt32) -> WorkloadName? {
         let found = workloadAt[address] ?? workloadAt[address &- VirtualAddresses.localOffset]
-        return found == VirtualAddresses.siblings ? own ?? found : found
+        return found == VirtualAddresses.siblings ? own ?? found : found ?? instanceRow(at: address)?.workload
     }
 
     package static func localHalf(of address: UInt32) -> UInt32 { address + localOffset }
+    package static func isLocalHalf(_ address: UInt32) -> Bool { address & networkBit != 0 }
 
     // MARK: IPv6
 

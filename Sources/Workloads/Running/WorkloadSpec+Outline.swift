@@ -30,6 +30,7 @@ extension WorkloadSpec {
         open.schedule = schedule
         open.restart = restart
         open.hasPrivateAddresses = hasPrivateAddresses
+        open.addressing = addressing
         open.statedLaunchVersion = version
         (open.placement.count, open.placement.range, open.placement.budget) = (
             placement.count, placement.range, placement.budget

@@ -29,6 +29,7 @@ extension WorkloadSpec {
         spec.appliedSource = nil
         spec.imageOrigins = [:]
         spec.hasInit = nil
+        spec.addressing = nil
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

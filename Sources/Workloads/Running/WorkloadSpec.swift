@@ -72,6 +72,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var imageOrigins: [String: ImageOrigin] = [:]
     /// The key `init`, for programs of images. Nil for a service that an earlier release began, which keeps init.
     package var hasInit: Bool?
+    /// Nil for a plain config, and for a service that an earlier release began. It is no part of the version.
+    package var addressing: InstanceAddressing?
 
     package var isProcessOne: Bool { hasInit == false }
 
@@ -119,6 +121,9 @@ extension WorkloadSpec {
         static let appliedSource: UInt64 = 94
         static let imageOrigins: UInt64 = 96
         static let hasInit: UInt64 = 98
+        static let addressing: UInt64 = 100
+        /// Positions in `published`, whose lines earlier releases read too.
+        static let ownHostPorts: UInt64 = 102
     }
 
     package func encoded() -> [UInt8] {
@@ -145,6 +150,7 @@ extension WorkloadSpec {
         fields.known[Key.appliedSource] = appliedSource?.item
         if !imageOrigins.isEmpty { fields.known[Key.imageOrigins] = .members(imageOrigins, as: \.item) }
         fields.known[Key.hasInit] = hasInit.map { .bool($0) }
+        fields.known[Key.addressing] = addressing?.item
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
@@ -154,7 +160,11 @@ extension WorkloadSpec {
         if !compiled.isEmpty { fields.known[Key.compiled] = .bytes(compiled) }
         if !programs.isEmpty { fields.known[Key.programs] = .texts(programs) }
         fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
-        if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.item)) }
+        if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.onAnyHost.item)) }
+        let ownHostPorts: [CBOR] = published.indices.filter { published[$0].isOnOwnHost }.map {
+            .unsigned(UInt64($0))
+        }
+        if !ownHostPorts.isEmpty { fields.known[Key.ownHostPorts] = .array(ownHostPorts) }
         if !ignoredSettings.isEmpty {
             fields.known[Key.ignoredSettings] = .array(
                 ignoredSettings.flatMap { [.text($0.what), .text($0.fix)] })
@@ -169,7 +179,7 @@ extension WorkloadSpec {
                 Key.health, Key.needs, Key.placement, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings, Key.mounts,
-                Key.job, Key.appliedSource, Key.imageOrigins, Key.hasInit,
+                Key.job, Key.appliedSource, Key.imageOrigins, Key.hasInit, Key.addressing, Key.ownHostPorts,
             ]
         ).known
         do throws(CBORError) {
@@ -207,6 +217,11 @@ extension WorkloadSpec {
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)
             published = try fields.optionalArray(Key.published, "published").map(Publication.init)
+            for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)
+            where index < published.count {
+                published[Int(index)].isOnOwnHost = true
+            }
+            if let item = fields[Key.addressing] { addressing = try InstanceAddressing(item) }
             compiled = fields[Key.compiled]?.asBytes ?? []
             if fields.has(Key.programs) { programs = try fields.texts(Key.programs, "programs") }
             statedLaunchVersion = fields[Key.launchVersion]?.asUnsigned

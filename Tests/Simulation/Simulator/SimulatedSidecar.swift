@@ -26,6 +26,8 @@ package final class SimulatedSidecar {
     package var answers: [QueryID: NameAnswer] = [:]
     package var records: [FlowRecord] = []
     package var flows: [FlowHandle: SimulatedFlow] = [:]
+    /// The addresses that the program has dialled.
+    var destinations: [FlowHandle: IPAddress] = [:]
     package var bytesReceived = 0
     /// Whether the sidecar's state has started, and can be told of other replicas.
     package internal(set) var hasState = false

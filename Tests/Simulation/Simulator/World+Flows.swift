@@ -12,6 +12,7 @@ extension World {
         guard sidecars[index].listeners.contains(destination) else { return nil }
         let flow = newFlow(index)
         let own = Endpoint(sidecars[index].core.ownAddress!, UInt16(40_000 + flow.number % 20_000))
+        sidecars[index].destinations[flow] = destination.address
         hand(.workloadDialled(flow, source: own, destination: destination, .tcp), to: index)
         return flow
     }
@@ -48,10 +49,10 @@ extension World {
         }
     }
 
-    package func ask(_ index: Int, _ name: String) -> QueryID {
+    package func ask(_ index: Int, _ name: String, kind: NameQuestion.Kind = .a) -> QueryID {
         sidecars[index].lastQuery += 1
         let query = QueryID(number: sidecars[index].lastQuery)
-        hand(.nameQuery(query, NameQuestion(kind: .a, name: name)), to: index)
+        hand(.nameQuery(query, NameQuestion(kind: kind, name: name)), to: index)
         return query
     }
 
@@ -64,6 +65,7 @@ extension World {
         _ flow: FlowHandle, _ link: LinkID, _ open: FlowOpen, _ permit: FlowPermit, from index: Int,
         isOffered: Bool = false
     ) {
+        checkLabel(of: flow, on: link, from: index)
         sidecars[index].lastStream += 2
         let stream = StreamID(number: sidecars[index].lastStream)
         sidecars[index].flows[flow] = SimulatedFlow(
@@ -76,6 +78,21 @@ extension World {
             world.hand(.inboundOpen(inbound, end.link, stream, open), to: end.sidecar)
         }
         if !isOffered { sendChunk(flow, of: index) }
+    }
+
+    /// The address of an instance leads to no other label.
+    private func checkLabel(of flow: FlowHandle, on link: LinkID, from index: Int) {
+        guard let address = sidecars[index].destinations[flow], let end = sidecars[index].links[link],
+            let owner = sidecars.first(where: { $0.core.statement != nil && $0.core.ownAddress == address }),
+            owner.core.statement?.tag != sidecars[end.sidecar].core.statement?.tag
+        else { return }
+        violations.append("the address of sidecar \(owner.index) has led to sidecar \(end.sidecar)")
+    }
+
+    /// The caller's program closes its connection.
+    package func hangUp(_ flow: FlowHandle, of index: Int) {
+        sidecars[index].flows[flow] = nil
+        hand(.flowEnded(flow, .finished), to: index)
     }
 
     func deliver(_ flow: FlowHandle, _ port: ServicePort, _ permit: FlowPermit, at index: Int) {

@@ -77,7 +77,7 @@ package final class World {
     package func launch(
         _ configuration: WorkloadConfiguration, lifetime: MonotonicTime.Duration = Limits.leafLifetime,
         isStarting: Bool = false, host: String = SimulatedDomain.firstHost, zone: String? = nil,
-        isScattered: Bool = false
+        isScattered: Bool = false, statement: InstanceStatement? = nil
     ) -> Int {
         let index = sidecars.count
         let instance = InstanceID(random.bytes(16))!
@@ -87,6 +87,7 @@ package final class World {
                 core: SidecarCore(
                     configuration: configuration, instance: instance, incarnation: 1, addresses: nil,
                     now: now), instance: instance, lifetime: lifetime, host: host))
+        sidecars[index].core.statement = statement
         let endpoint = Endpoint(IPAddress(v4: 0x7F00_0001), UInt16(7000 + index))
         if isScattered {
             func chance() -> MonotonicTime.Duration { .milliseconds(random.next() % 3_000) }

@@ -183,6 +183,9 @@ extension Samples {
             "calls", .calls,
             [.calls(.anyPort), .calls(.ports([80])), .ask(.anyPort, 1), .ask(.ports([80]), 1)])
         try addFrames("bundle-number", .bundle, [.bundle(3)])
+        try addFrames(
+            "instance", .instance,
+            [.instance(InstanceStatement(InstanceTag(label: "2", salt: 1), listNames: ["all"]))])
     }
 
     private mutating func addFrames(_ format: String, _ type: FrameType, _ frames: [ControlFrame]) throws {

@@ -12,6 +12,11 @@ extension Samples {
         let given = given
         try add("config", given.configurations())
         try add("spec", given.specs())
+        var replicated = WorkloadSpec(workload: given.web, configuration: [], source: "s", directory: "/")
+        replicated.addressing = .own(salt: 1, listNames: ["all"])
+        replicated.published = [try Publication(parsing: "7003:80,own-host")]
+        try add(
+            "spec-with-addresses", [replicated], write: { $0.encoded() }, read: WorkloadSpec.init(canonical:))
         try add(
             "spec-with-ignored-settings",
             [with(given.specs()[0]) { $0.ignoredSettings = [ConfigurationError("what", fix: "fix")] }])

@@ -157,7 +157,9 @@ import Workloads
 
     @Test("what prints says every key, once")
     func printsEveryKey() throws {
-        let lines = YAMLText.file(try compile("mesh: 1\nworkload: web\ninit: true")).split(separator: "\n")
+        let lines = YAMLText.file(
+            try compile("mesh: 1\nworkload: web\ninit: true\ninstance-addresses: false")
+        ).split(separator: "\n")
         #expect(lines.map { String($0.prefix { $0 != ":" }) } == ConfigurationKey.all.map(\.name))
     }
 

@@ -1,0 +1,163 @@
+// The addresses and names of single instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
+//
+// An instance states its tag in its announcements, and at the start of each session. Its address is a hash of that, and is never
+// probed for: an instance whose address is taken is seen at its workload's address, and is left out of lists.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// Takes the own address, before any other workload is given one.
+    mutating func takeInstanceAddress(in domain: TrustDomainID) {
+        guard let tag = statement?.tag else { return }
+        let name: WorkloadName = configuration.workload
+        ownInstanceAddress = VirtualAddresses.preferred(name, instance: tag, domain: domain, in: ranges.own)
+        _ = addresses?.assign(name, instance: tag)
+        // The workload's address is free to stand for the other instances.
+        addresses?.own = nil
+    }
+
+    /// The address of another instance; nil where that is taken. A predecessor has this instance's own tag.
+    @discardableResult
+    mutating func address(of tag: InstanceTag?, of name: WorkloadName) -> UInt32? {
+        guard let tag, let address = addresses?.assign(name, instance: tag), address != ownInstanceAddress
+        else { return nil }
+        if callees[name]?.routes.subsets[.instance(tag)] == nil {
+            callees[name]?.routes.subsets[.instance(tag)] = SubsetRoute(address: address, isWanted: false)
+        }
+        return address
+    }
+
+    /// A session has one statement, which comes before its flows and verdicts.
+    mutating func heard(_ statement: InstanceStatement, on id: LinkID) {
+        guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
+        links[id]?.route.statement = statement
+        address(of: statement.tag, of: name)
+    }
+
+    /// The callee's instances that take flows, or may be expected to.
+    private func liveTags(of name: WorkloadName) -> [InstanceTag] {
+        guard let callee = callees[name] else { return [] }
+        var providers: [InstanceID: Provider] = callee.providers
+        var tags: Set<InstanceTag> = []
+        for id in callee.sessions {
+            guard let link = links[id], let tag = link.route.statement?.tag else { continue }
+            if let instance = link.session?.certificate.instance { providers[instance] = nil }
+            let isClosed: Bool = link.verdicts?.ports.isEmpty == false && isUseless(id)
+            if !isClosed, !link.hearing.isMute { tags.insert(tag) }
+        }
+        for provider in providers.values where provider.failures == 0 && now.monotonic < provider.expiry {
+            if let tag = provider.announcement.tag { tags.insert(tag) }
+        }
+        for case (.instance(let tag), let route) in callee.routes.subsets where !route.awaited.isEmpty {
+            tags.insert(tag)
+        }
+        return tags.sorted()
+    }
+
+    private mutating func wantedAddress(of tag: InstanceTag, of name: WorkloadName) -> UInt32? {
+        guard let address = address(of: tag, of: name) else { return nil }
+        want(.instance(tag), of: name)
+        return address
+    }
+
+    // MARK: Names
+
+    /// The meaning of a name that is neither a workload's nor listed by `egress`; nil for a name outside the mesh.
+    func instanceQuery(_ asked: String, _ query: QueryID) -> (name: WorkloadName, subject: HeldQuery.Subject)?
+    {
+        let namespace: String = configuration.workload.namespace
+        if asked.hasPrefix(MeshNames.listPrefix) {
+            let rest: String = fullName(String(asked.dropFirst(MeshNames.listPrefix.count)), query)
+            guard case .workload(let name) = MeshNames.read(rest, namespace: namespace), isKnown(name) else {
+                return nil
+            }
+            return (name, .list)
+        }
+        for (name, label, hasProject) in MeshNames.instances(called: asked, namespace: namespace)
+        where isKnown(name) {
+            // `db-backup` may be a machine of the local network, whose lookup must not wait for `db`.
+            let isKnown: Bool =
+                addresses?.tag(of: name, label: label) != nil || hasProject && UInt16(label) != nil
+            if isKnown { return (name, .instance(label, otherwise: asked)) }
+        }
+        return nil
+    }
+
+    /// The addresses of all instances, the own one first and the others in turns.
+    mutating func list(of name: WorkloadName, _ query: QueryID) -> [UInt32] {
+        let others: [UInt32] = liveTags(of: name).compactMap { wantedAddress(of: $0, of: name) }
+        let first: Int = others.isEmpty ? 0 : turn(of: query, among: others.count)
+        let own: UInt32? = name == configuration.workload ? ownInstanceAddress : nil
+        return (own.map { [$0] } ?? []) + others[first...] + others[..<first]
+    }
+
+    /// Whether the workload's instances say that this name of it lists them. An instance gets the list by its own name.
+    func isList(_ asked: String, of name: WorkloadName) -> Bool {
+        guard !asked.hasSuffix(".mesh") else { return false }
+        if name == configuration.workload { return statement != nil }
+        return callees[name]?.sessions.contains { links[$0]?.route.statement?.isListed(by: asked) == true }
+            ?? false
+    }
+
+    /// Nil for an instance that has never been seen. A workload's only instance is its first.
+    mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
+        if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
+        let live: InstanceTag? = liveTags(of: name).first { $0.label == label }
+        if let tag = live ?? addresses?.tag(of: name, label: label) {
+            guard let address = wantedAddress(of: tag, of: name) else { return nil }
+            // A reverse lookup is usually followed by a check that the name has that same address.
+            let isLocal: Bool =
+                callees[name] == nil && callers[name].map(VirtualAddresses.isLocalHalf) == true
+            return isLocal ? VirtualAddresses.localHalf(of: address) : address
+        }
+        guard label == "1", let callee = callees[name],
+            max(callee.providers.count, callee.sessions.count) > 0,
+            !callee.routes.subsets.keys.contains(where: \.isInstance)
+        else { return nil }
+        return callee.address
+    }
+
+    // MARK: Dials to instances without a session
+
+    /// Holds a dial while its instance is looked for and dialled. False where nothing of that is under way.
+    mutating func holdForInstance(_ id: HeldDialID, at address: UInt32) -> Bool {
+        guard instanceDials.count < Limits.heldDialsMaximum else { return false }
+        if addresses?.workload(at: address) == nil {
+            // The address may be that of an instance whose workload has never been asked for.
+            let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
+            guard addresses?.isOfWorkloads(address) == true, !unasked.isEmpty else { return false }
+            for name in unasked { want(name) }
+        } else if !isMeetingInstance(at: address) {
+            return false
+        }
+        instanceDials[id] = address
+        timers.set(.instanceDial(id), at: now.monotonic + Limits.queryHold)
+        return true
+    }
+
+    /// Wants the instance at this address. True while it is announced, and has yet to send its verdicts.
+    private mutating func isMeetingInstance(at address: UInt32) -> Bool {
+        guard let name = addresses?.workload(at: address), let subset = subset(at: address), subset.isInstance
+        else { return false }
+        want(subset, of: name)
+        return isRun(subset, of: name)
+            && sessions(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
+    }
+
+    /// An instance has announced itself, or has sent verdicts.
+    mutating func reviewInstanceDials() {
+        for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
+        where addresses?.workload(at: address) != nil && !isMeetingInstance(at: address) {
+            releaseInstanceDial(id)
+        }
+    }
+
+    mutating func releaseInstanceDial(_ id: HeldDialID) {
+        guard instanceDials.removeValue(forKey: id) != nil else { return }
+        timers.remove(.instanceDial(id))
+        effects.append(.releaseDial(id))
+    }
+}

@@ -1,0 +1,136 @@
+// Flows that are for some of a callee's instances alone: those of a version, a single one, or those of the own host.
+//
+// Theory of operation
+//
+//   A version and a single instance have an address of their own, with listeners for what their instances allow. Whoever may
+//   call `web` may call those addresses, and nobody else. A subset that the program uses gets a session, however many other
+//   instances have one.
+//
+//   An instance's address never leads to an instance of another label. Its flows wait while it is replaced (+Leaving), and are
+//   refused after a stop or a crash.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    enum Subset: Hashable, Comparable {
+        case version(VersionPrefix)
+        case instance(InstanceTag)
+        case ownHost
+
+        var isVersion: Bool { if case .version = self { true } else { false } }
+        var isInstance: Bool { if case .instance = self { true } else { false } }
+    }
+
+    struct SubsetRoute {
+        /// Nil for the own host, whose flows come by a published port.
+        var address: UInt32?
+        /// Whether the program has asked for it, or has dialled it.
+        var isWanted: Bool
+        var listeners: Set<ServicePort> = []
+        /// As `Callee.awaited`.
+        var awaited: Set<ServicePort> = []
+    }
+
+    // MARK: Members
+
+    /// Nil for the address of all of a workload's instances.
+    func subset(at address: UInt32) -> Subset? {
+        addresses?.instance(at: address).map { .instance($0) }
+            ?? addresses?.version(at: address).map { .version($0) }
+    }
+
+    func has(_ subset: Subset?, _ id: LinkID) -> Bool {
+        switch subset {
+        case nil: true
+        case .version(let version)?: links[id]?.route.version.map(version.covers) ?? false
+        case .instance(let tag)?: links[id]?.route.statement?.tag == tag
+        case .ownHost?: locality(of: id) == .host
+        }
+    }
+
+    private func has(_ subset: Subset, _ provider: Provider) -> Bool {
+        switch subset {
+        case .version(let version):
+            version.covers(VersionPrefix(stated: provider.certificate.workloadVersion))
+        case .instance(let tag): provider.announcement.tag == tag
+        case .ownHost: provider.certificate.issuerKeyID == credential?.certificate.issuerKeyID
+        }
+    }
+
+    /// The sessions that a flow may take. Two instances with one label never take turns: the lower id comes first.
+    func sessions(of name: WorkloadName, in subset: Subset?) -> [LinkID] {
+        let all: [LinkID] = callees[name]?.sessions ?? []
+        guard let subset else { return all }
+        let members: [LinkID] = all.filter { has(subset, $0) }
+        guard subset.isInstance, members.count > 1 else { return members }
+        func id(_ link: LinkID) -> [UInt8] { links[link]?.session?.certificate.instance?.bytes ?? [] }
+        return members.sorted { id($0).lexicographicallyPrecedes(id($1)) }
+    }
+
+    /// Whether one of its instances announces itself, or has a session.
+    func isRun(_ subset: Subset, of name: WorkloadName) -> Bool {
+        guard let callee = callees[name] else { return false }
+        return callee.sessions.contains { has(subset, $0) }
+            || callee.providers.values.contains { has(subset, $0) }
+    }
+
+    /// Among the instances beyond the session limit: the first of each wanted subset that no other instance is of.
+    func indispensable(_ others: ArraySlice<InstanceID>, of name: WorkloadName, besides dialled: [InstanceID])
+        -> [InstanceID]
+    {
+        guard !others.isEmpty, let callee = callees[name] else { return [] }
+        let wanted: [Subset] =
+            sharedVersions(of: name).map { .version($0) }
+            + callee.routes.subsets.filter { $0.value.isWanted || !$0.value.awaited.isEmpty }.keys.sorted()
+        var coming: [InstanceID] = dialled + callee.providers.filter { $0.value.link != nil }.keys
+        let known: Int = coming.count
+        for subset in wanted {
+            func isMember(_ id: InstanceID) -> Bool { callee.providers[id].map { has(subset, $0) } ?? false }
+            guard
+                !callee.sessions.contains(where: { has(subset, $0) && (subset.isVersion || !isUseless($0)) }),
+                !coming.contains(where: isMember), let first = others.first(where: isMember)
+            else { continue }
+            coming.append(first)
+        }
+        return Array(coming[known...])
+    }
+
+    /// The program uses this subset from now on.
+    mutating func want(_ subset: Subset, of name: WorkloadName) {
+        guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
+        callees[name]?.routes.subsets[subset]?.isWanted = true
+        refreshListeners(of: name)
+        connect(name)
+    }
+
+    // MARK: Listeners
+
+    /// As `refreshListeners` does it for the callee's own address.
+    mutating func refreshSubsetListeners(of name: WorkloadName) {
+        guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
+        for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {
+            guard let address = route.address else { continue }
+            let said = ports(of: name, in: subset).filter { $0.verdict == .allow }
+            var wanted = Set(said.map(\.port).filter(callee.interest.covers)).union(route.awaited)
+            if isStopping || !route.isWanted && wanted.count > Limits.unaskedListenersMaximum { wanted = [] }
+            changeListeners(at: address, from: route.listeners, to: wanted)
+            callees[name]?.routes.subsets[subset]?.listeners = wanted
+        }
+    }
+
+    /// The listeners of a callee and of its subsets, by their IPv4 addresses.
+    func listeners(of callee: Callee) -> [(address: UInt32, ports: Set<ServicePort>)] {
+        [(callee.address, callee.listeners)]
+            + callee.routes.subsets.sorted { $0.key < $1.key }.compactMap { _, route in
+                route.address.map { ($0, route.listeners) }
+            }
+    }
+}
+
+extension Limits {
+    /// Programs dial instances by addresses that others have told them. So these listeners open unasked, unless there are more.
+    static let unaskedListenersMaximum = 16
+}
