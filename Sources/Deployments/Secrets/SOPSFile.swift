@@ -60,9 +60,36 @@ package struct SOPSFile {
         return plain
     }
 
+    /// The values as `sops exec-env` gives them: quotes, `$` and `#` are plain letters, and `\n` ends a line.
+    private func literalVariables() throws(CommandError) -> [UInt8] {
+        var text = ""
+        var changed: [String] = []
+        for line in String(decoding: try SecretSources.output(of: decryption()), as: UTF8.self).split(
+            separator: "\n")
+        {
+            guard !line.hasPrefix("#"), let end = line.firstIndex(of: "=") else { continue }
+            let name = String(line[..<end])
+            let value = String(line[line.index(after: end)...].replacing("\\n", with: "\n"))
+            SecretSources.hide(value)
+            text += DotEnv.line(name, value)
+            if (try? DotEnv.read(String(line), outer: { _ in nil }))?.map(\.value) != [value] {
+                changed.append(name)
+            }
+        }
+        if !changed.isEmpty {
+            Notices.send(
+                Table.visible(
+                    "note: \(path): the values of \(changed.joined(separator: ", ")) count literally, as for sops exec-env;"
+                        + " release 0.2.0 read their quotes, $ and # as compose does") + "\n")
+        }
+        return Array(text.utf8)
+    }
+
     /// The same for a file of variables, which may be a mapping in YAML or JSON, too.
     static func variables(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
-        guard let file = SOPSFile(bytes, at: path), [.yaml, .json].contains(file.format) else {
+        let file = SOPSFile(bytes, at: path)
+        if let file, file.format == .dotenv { return try file.literalVariables() }
+        guard let file, [.yaml, .json].contains(file.format) else {
             return try plain(bytes, at: path)
         }
         let wrong = CommandError(

@@ -49,7 +49,7 @@ struct SecretSourceTests {
             let keys = try await encrypt(
                 mesh,
                 [
-                    "shop/.env": "A='hush-1 $x'\n", "shop/more.yaml": "B: 'hush-2 $y #\"\\'\n",
+                    "shop/.env": "A=hush-1 $x #y\n", "shop/more.yaml": "B: 'hush-2 $y #\"\\'\n",
                     "shop/token": "hush-3\n",
                 ])
             try await ImageMaker(mesh: mesh).add("app")
@@ -65,12 +65,13 @@ struct SecretSourceTests {
             let plan = try await mesh.host("mesh", "plan", file, environment: keys)
             #expect(
                 plan.output.contains("takes asked from ./store") && !"\(plan)".contains("hush-"), "\(plan)")
+            #expect(plan.error.contains("the values of A count literally"), "\(plan)")
             #expect(read(mesh.work + "/shop/runs").isEmpty)
             let first = try await apply()
             try #require(first.isSuccess, "\(first)")
             try await eventually("the secrets in the program") {
                 let seen = read(out + "/seen")
-                return seen.hasPrefix("hush-4\nhush-3\n{") && seen.hasSuffix("hush-1 $x hush-2 $y #\"\\\n")
+                return seen.hasPrefix("hush-4\nhush-3\n{") && seen.hasSuffix("hush-1 $x #y hush-2 $y #\"\\\n")
             }
             #expect(read(mesh.work + "/shop/runs") == "\n")
             let same = try await apply()
