@@ -128,6 +128,9 @@ struct SharedPlaceTests {
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
 
             try await DataTests().join([b], to: a)
+            try await eventually("the work of a to be work of the domain", within: Self.slow) {
+                try await DataTests().volumes(b).contains { $0["volume"].text == "p/one" }
+            }
             let moved = try await type(a, "volume", "move", "p/one", "b")
             try #require(moved.isSuccess, "\(moved)")
             try await awaitStates(["bad"], on: a)
