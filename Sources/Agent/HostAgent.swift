@@ -21,7 +21,6 @@ final class HostAgent {
     /// A hidden subcommand.
     static let subcommand = "host-agent"
     private static let lookMilliseconds = 2_000
-    private static let connectionsMaximum = 32
 
     private enum JobKey: Hashable {
         case volume(VolumeJob)
@@ -36,6 +35,7 @@ final class HostAgent {
     private var schedule = JobSchedule<JobKey>()
     private var jobs: [pid_t: JobKey] = [:]
     private var connections: Set<pid_t> = []
+    private let slots = RequestSlots()
     private var controller = VolumeController()
     private var troubles = DomainTroubles()
 
@@ -80,8 +80,10 @@ final class HostAgent {
     private func accept() {
         guard let connection = Socket.acceptBlocking(from: descriptors[0]) else { return }
         defer { close(connection) }
-        guard connections.count < HostAgent.connectionsMaximum else { return }
-        if let child = fork("a call of another host", { try RequestRouter(connection, paths).serve() }) {
+        guard connections.count < RequestSlots.connectionsMaximum else { return }
+        if let child = fork(
+            "a call of another host", { try RequestRouter(connection, paths).serve(in: slots) })
+        {
             connections.insert(child)
         }
     }

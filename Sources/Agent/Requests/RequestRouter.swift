@@ -21,15 +21,18 @@ final class RequestRouter {
         self.paths = paths
     }
 
-    func serve() throws {
+    func serve(in slots: RequestSlots) throws {
+        var hasSlot = false
         link.stream.setTimeout(seconds: HostLink.workSeconds)
         defer { volumes?.resume() }
         while let bytes = try? link.receive(atMost: HostMessage.bytesMaximum) {
             do {
                 let request = try HostMessage(canonical: bytes)
-                if case .query(let query) = request {
-                    return try QueryServer(link, paths).serve(try HostQuery(query))
-                }
+                let query: HostQuery? =
+                    if case .query(let bytes) = request { try HostQuery(bytes) } else { nil }
+                if !hasSlot { try slots.take(query?.slot ?? .work) }
+                hasSlot = true
+                if let query { return try QueryServer(link, paths).serve(query) }
                 try link.send(try answer(request))
                 link.stream.setTimeout(seconds: HostLink.workSeconds)
             } catch { return try refuse(CommandError(error)) }

@@ -1,0 +1,70 @@
+// The agent's places for other hosts' requests. Each kind has its own, so that streams never keep a copy or a shell out.
+//
+// A place is a lock on one byte of a file that the agent's processes inherit. The kernel frees it when its process ends.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Inspection
+
+struct RequestSlots {
+    enum Kind: CaseIterable {
+        /// Copies, moves, backups, certificates, upgrades, and queries that are answered once.
+        case work
+        /// `mesh exec` and `mesh run`.
+        case program
+        /// Followed logs, flows and figures.
+        case stream
+
+        var maximum: Int {
+            switch self {
+            case .work, .program: 128
+            case .stream: 768
+            }
+        }
+
+        fileprivate var title: String {
+            switch self {
+            case .work: "requests"
+            case .program: "programs of mesh exec and mesh run"
+            case .stream: "streams, such as followed logs,"
+            }
+        }
+    }
+
+    /// The reserve is for connections that have not named their request yet, or are being refused.
+    static let connectionsMaximum: Int = Kind.allCases.reduce(128) { $0 + $1.maximum }
+
+    private let file: Int32 = mesh_memory_file("request slots")
+
+    /// Takes a place for the rest of this process's life.
+    func take(_ kind: Kind) throws(CommandError) {
+        let first: Int = Kind.allCases.prefix { $0 != kind }.reduce(0) { $0 + $1.maximum }
+        for place in first..<first + kind.maximum {
+            var lock = flock()
+            (lock.l_type, lock.l_whence, lock.l_start, lock.l_len) = (
+                Int16(F_WRLCK), Int16(SEEK_SET), off_t(place), 1
+            )
+            guard fcntl(file, F_SETLK, &lock) == 0 else { continue }
+            // Hundreds of streams look for new lines many times a second.
+            if kind == .stream { setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 19) }
+            return
+        }
+        throw CommandError(
+            "it serves \(kind.maximum) \(kind.title) for other hosts already, which is its limit",
+            fix: "end some of them, and try again")
+    }
+}
+
+extension HostQuery {
+    var slot: RequestSlots.Kind {
+        switch kind {
+        case .exec, .run: .program
+        case .watch: .stream
+        case .logs: (try? LogSelection(details))?.follows == true ? .stream : .work
+        case .top: details["milliseconds"].integer == nil ? .work : .stream
+        case .flows, .endedFlows, .refusals, .edges, .status, .ends, .upgrade: .work
+        }
+    }
+}
