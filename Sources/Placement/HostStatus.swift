@@ -131,7 +131,7 @@ package struct HostStatus: Hashable, Sendable {
         if value == nil, Zone.labels.contains(condition.label) {
             value = Zone.labels.lazy.compactMap { labels[$0] }.first
         }
-        return (value == condition.value) == condition.isWanted
+        return condition.isMet(by: value)
     }
 }
 

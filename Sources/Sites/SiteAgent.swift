@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   From the standing orders it derives a `SitePlan`, and from that and the `SiteStore` the config of Caddy, which runs as the
+//   From the standing orders it derives a `SitePlan`. `SiteController` decides what of it is served. From that and the `SiteStore` comes the config of Caddy, which runs as the
 //   workload `mesh/sites`. It exchanges keys and certificates with the other hosts (`SitePeers`), and takes its turn at
 //   obtaining them (`SiteRenewal`). Caddy serves on while the agent is down.
 
@@ -97,13 +97,14 @@ package final class SiteAgent {
         host.status.hasLego = SiteTool.lego.path != nil
         // Nil while the other hosts aren't heard yet.
         var others: [HostStatus]? = []
-        if !plan.digest(.domain).isEmpty {
+        if !self.plan.digest(.domain).isEmpty {
             let all = try DomainHosts(runner)?.all() ?? []
             others =
                 all.isEmpty
                 ? nil : all.filter { $0.isAlive && $0.hostStatus.host != host.name }.map(\.hostStatus)
         }
         if let others { peers.follow(others) }
+        let plan: SitePlan = server.admitted(self.plan)
         try server.keep(plan, store, runner, at: now)
         if others != nil {
             // A challenge that no host answers would count against the authority's limit.
@@ -118,13 +119,17 @@ package final class SiteAgent {
             status.store = ""
         }
         status.problem = server.problem
+        status.refused = server.controller.refusals.mapValues {
+            CommandError(
+                "Caddy refuses it: \($0)", fix: "correct the site, and apply again; other sites are served")
+        }
         status.blocked = server.blocked
         status.signingProblem = server.signingProblem
         status.orderProblem = renewal.problem
         status.isShared = peers.haveExchanged(at: now)
         status.others = peers.problems
         if status != written, (try? status.write(paths)) != nil { written = status }
-        SiteTroubles.note(plan, store, status, paths)
+        SiteTroubles.note(self.plan, store, status, paths)
         peers.call(paths, at: now)
     }
 }

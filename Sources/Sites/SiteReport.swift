@@ -1,8 +1,10 @@
 // The state of each site as this host sees it, for `mesh site`, `mesh apply` and `mesh check`.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Primitives
 import Workloads
 
@@ -66,12 +68,13 @@ package struct SiteReport {
 
     package var rows: [Row] {
         let now = WallClock.now()
+        let isRemoved: Bool = HostMembership.dismissal(runner.paths) != nil
         return plan.routes.flatMap { route in
             let end = route.site.contents["certificate"].flatMap { CertificateFacts(pem: $0)?.end }
             return route.site.names.map { name in
                 var row = Row(name: name, route: route, end: end)
                 row.state = certificateState(&row, at: now)
-                row.state = plan.isWanted ? serverState(route) ?? row.state : .stopped
+                row.state = plan.isWanted && !isRemoved ? serverState(route) ?? row.state : .stopped
                 return row
             }
         }
@@ -82,7 +85,8 @@ package struct SiteReport {
         guard let status, status.ownPlan == plan.digest(.host), status.domainPlan == plan.digest(.domain),
             !status.store.isEmpty
         else { return .waiting }
-        return (status.problem ?? status.blocked[route.ports[0].description]).map { .failed($0) }
+        return (status.refused[route.id] ?? status.problem ?? status.blocked[route.ports[0].description]).map
+        { .failed($0) }
     }
 
     private func certificateState(_ row: inout Row, at now: Int) -> State {
@@ -122,7 +126,8 @@ package struct SiteReport {
     package func request(_ rows: [Row], isForced: Bool) throws {
         let orders = Set(rows.map { plan.subject(of: $0.name) }).compactMap { CertificateOrder($0, in: plan) }
         try store.add(
-            orders.filter { isForced || $0.failure(in: store) != nil }.map { order in
+            orders.filter { isForced || $0.failure(in: store).map { $0.end <= WallClock.now() } == true }.map
+            { order in
                 var request = SiteRecord(.attempt, order.name)
                 request.isForced = isForced
                 return request
@@ -191,6 +196,12 @@ package struct SiteReport {
         }
         findings += report.plan.conflicts.map {
             .bad("sites", "\($0.workload): \($0.failure.what)", fix: $0.failure.fix)
+        }
+        for name in Set(report.plan.routes.filter(\.site.isGuarded).map(\.workload)).sorted() {
+            guard let spec = StoredOrders.spec(of: name, in: paths) else { continue }
+            findings += spec.siteBypasses(among: spec.published + (spec.typed?.publish ?? [])).map {
+                .note("sites", $0.what, fix: $0.fix)
+            }
         }
         guard report.plan.isWanted, let status = report.status else { return findings }
         for (_, why) in status.blocked.sorted(by: { $0.key < $1.key })

@@ -25,6 +25,8 @@ package struct SiteStatus: Equatable {
     var signingProblem: CommandError?
     /// The errors of ports that can't be opened, as `80/tcp`.
     var blocked: [String: CommandError] = [:]
+    /// The errors of sites that Caddy refuses, by their routes' ids.
+    var refused: [String: CommandError] = [:]
     /// The problems of other hosts, by their names.
     package var others: [String: CommandError] = [:]
 
@@ -55,6 +57,7 @@ package struct SiteStatus: Equatable {
         (problem, orderProblem) = (failure(json["problem"]), failure(json["order_problem"]))
         signingProblem = failure(json["signing_problem"])
         for entry in json["blocked"].list { blocked[entry["of"].text ?? ""] = failure(entry) }
+        for entry in json["refused"].list { refused[entry["of"].text ?? ""] = failure(entry) }
         for entry in json["others"].list { others[entry["of"].text ?? ""] = failure(entry) }
     }
 
@@ -70,7 +73,7 @@ package struct SiteStatus: Equatable {
             "shared": .bool(isShared),
             "problem": json(problem), "order_problem": json(orderProblem),
             "signing_problem": json(signingProblem), "blocked": list(blocked),
-            "others": list(others),
+            "refused": list(refused), "others": list(others),
         ])
         try PrivateDirectory.make(paths.sitesDirectory, in: paths)
         try KeyFiles.replace(SiteStatus.file(paths), Array(whole.description.utf8))

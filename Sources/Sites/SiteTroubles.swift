@@ -1,5 +1,6 @@
 // Sites that aren't served, and certificates that end soon, in a file from which the runner takes them for alerts.
 
+import AgentLogic
 import HostClient
 import HostSupport
 import Placement
@@ -12,6 +13,11 @@ enum SiteTroubles {
         var troubles = names.compactMap { trouble(of: $0, plan, store, at: WallClock.now()) }
         if plan.isWanted, status.problem ?? status.signingProblem != nil {
             troubles.append(Trouble(.site, on: "", "mesh check there has the reason"))
+        }
+        for route in plan.routes where plan.isWanted && status.refused[route.id] != nil {
+            troubles.append(
+                Trouble(.site, route.site.names[0], on: "", "Caddy refuses it; mesh site list has the reason")
+            )
         }
         StoredAlerts.write(troubles, to: paths.siteTroublesFile, paths)
     }

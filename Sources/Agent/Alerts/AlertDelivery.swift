@@ -12,6 +12,8 @@ package enum AlertDelivery {
     package struct Failure: Error {
         let kind: DeliveryFailure
         var detail = ""
+        /// The seconds that the receiver has asked for.
+        var retryAfter: Int?
 
         package var text: String { kind.text + (detail.isEmpty ? "" : " (\(detail))") }
     }
@@ -27,7 +29,7 @@ package enum AlertDelivery {
         do throws(Failure) { try send(message) } catch {
             let line = "\(WallClock.rfc3339(WallClock.now())) \(message.receiver.label): \(error.text)"
             StandardError.write(Table.visible(line) + "\n")
-            exit(error.kind.rawValue)
+            exit(error.kind.exitCode(retryAfter: error.retryAfter))
         }
         exit(0)
     }
@@ -46,23 +48,31 @@ package enum AlertDelivery {
         let words = [
             curl, "--disable", "--silent", "--connect-timeout", "\(connectSeconds)", "--max-time", "20",
             "--output", "/dev/null",
-            "--write-out", "%{response_code}", "--config", "/proc/self/fd/\(file)",
+            "--write-out", "%{response_code} %{size_upload} %header{retry-after}", "--config",
+            "/proc/self/fd/\(file)",
         ]
         let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(request.body.utf8), to: $0) }
         guard let run = try? ToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
         let code = run.status >> 8 & 0xFF
-        let answer = Int(String(decoding: run.output, as: UTF8.self)) ?? 0
+        let figures: [Int?] =
+            String(decoding: run.output, as: UTF8.self).split(separator: " ").map { Int($0) } + [
+                nil, nil, nil,
+            ]
+        let answer: Int = figures[0] ?? 0
         guard !run.hasSucceeded || message.receiver.form != .mail && !(200..<300).contains(answer) else {
             return
         }
         let kind: DeliveryFailure =
             switch code {
+            case 28 where figures[1] ?? 0 > 0: .unanswered
             case 6, 7, 28: .unreachable
             case 35, 58, 59, 60, 64, 77: .tls
             case 67, 94: .login
             default: [401, 403, 530, 535].contains(answer) ? .login : answer >= 300 ? .refused : .other
             }
-        throw Failure(kind: kind, detail: answer >= 300 ? "status \(answer)" : "curl's exit code \(code)")
+        throw Failure(
+            kind: kind, detail: answer >= 300 ? "status \(answer)" : "curl's exit code \(code)",
+            retryAfter: figures[2])
     }
 
     private static func isReached(_ receiver: AlertReceiver) -> Bool {

@@ -113,7 +113,8 @@ struct AlertRequest {
         let from =
             receiver.options["from"] ?? user.flatMap { $0.contains("@") ? $0 : nil } ?? receiver.recipients[0]
         options +=
-            [("mail-from", from), ("upload-file", "-")] + receiver.recipients.map { ("mail-rcpt", $0) }
+            [("mail-from", from), ("upload-file", "-"), ("mail-rcpt-allowfails", nil)]
+            + receiver.recipients.map { ("mail-rcpt", $0) }
         // A password never crosses a network in the clear, unless the file says so.
         let isLocal = ["localhost", "127.0.0.1", "::1"].contains(receiver.endpoint?.host)
         if let spec = receiver.options["tls"] {

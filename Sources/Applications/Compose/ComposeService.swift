@@ -288,7 +288,7 @@ package struct ComposeService {
         let own = ConfigurationNames(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)
         var fresh = WorkloadConfiguration(workload: configuration.workload)
-        for text in try ComposeService.texts(value, of: key) {
+        for text in key.combined(try ComposeService.texts(value, of: key)) {
             try value.checked { () throws(ConfigurationError) in try key.read(text, own, &fresh) }
         }
         key.copy(fresh, &configuration)

@@ -205,13 +205,19 @@ package struct ConfigurationCompiler {
                 lines[key.name, default: []].append(line)
             }
         case .texts, .ports, .callers, .publications, .sites, .channels:
-            for item in items(value, key) {
+            for item in ConfigurationCompiler.combined(items(value, key), of: key) {
                 let entry: Void? = read { () throws(ConfigurationProblem) in
                     try ConfigurationCompiler.add(item, of: key, names, to: &configuration)
                 }
                 if entry != nil { lines[key.name, default: []].append(item.line) }
             }
         }
+    }
+
+    private static func combined(_ items: [YAMLValue], of key: ConfigurationKey) -> [YAMLValue] {
+        let texts: [String] = key.combined(items.compactMap(\.text))
+        guard items.allSatisfy({ $0.text != nil }), texts.count < items.count else { return items }
+        return texts.map { YAMLValue(content: .text($0, isPlain: false), line: items[0].line) }
     }
 
     /// Adds one entry of a list.

@@ -1,5 +1,6 @@
 // `mesh apply`'s part in sites: it completes them for their orders, and waits until they are served.
 
+import AgentLogic
 import Applications
 import Glibc
 import HostClient
@@ -22,7 +23,7 @@ package enum AppliedSites {
         var workloads = applied
         var routes: [SitePlan.Route] = []
         for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
-            let sites = try workload.spec.placement.sites.compactMap { site -> Site? in
+            let sites = try workload.spec.placement.sites.flatMap(\.byScheme).compactMap { site -> Site? in
                 do { return try completed(site, of: workload, directories.paths) } catch {
                     let failure = CommandError(error)
                     try refuse(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
@@ -32,25 +33,13 @@ package enum AppliedSites {
             workloads[index].spec.placement.sites = sites
             routes += sites.map { SitePlan.Route(workload: workload.spec.workload, scope: .host, site: $0) }
         }
+        let runner: RunnerClient? =
+            routes.isEmpty && applied.allSatisfy(\.configuration.publish.isEmpty)
+            ? nil : try RunnerClient.connectIfWorkloadsExist(directories)
+        if let runner { try ClaimChecks.refuse(workloads, runner) }
         guard !routes.isEmpty else { return workloads }
-        let names = Set(applied.map(\.spec.workload))
-        let standing =
-            try RunnerClient.connectIfWorkloadsExist(directories).map { try SitePlan.standing($0).routes }
-            ?? []
-        routes = standing.filter { !names.contains($0.workload) } + routes
-        for conflict in SitePlan(routes).conflicts {
-            guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
-                continue
-            }
-            try refuse(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
-            // This workload's order would take the site from the other workload, if its name sorts first.
-            if !names.contains(conflict.other) {
-                workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
-                    site in
-                    site != conflict.site ? site : site.isGuarded ? site.closed : nil
-                }
-            }
-        }
+        try refuseConflicts(
+            &routes, with: try runner.map { try SitePlan.standing($0).routes } ?? [], &workloads)
         for call in routes.filter({ !$0.site.isClosed }).flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
                 let port = call.port
@@ -59,6 +48,33 @@ package enum AppliedSites {
                 .sites, for: [Publication(port: ServicePort(port, .tcp), target: port)])
         }
         return workloads
+    }
+
+    /// Adds the standing routes of other workloads to the applied ones.
+    private static func refuseConflicts(
+        _ routes: inout [SitePlan.Route], with standing: [SitePlan.Route],
+        _ workloads: inout [AppliedWorkload]
+    ) throws {
+        let names = Set(workloads.map(\.spec.workload))
+        for (index, route) in routes.enumerated() {
+            // An unchanged site is as old as it was. Any other must not displace a standing one.
+            routes[index].claims = standing.first { $0.id == route.id }?.claims
+        }
+        let losers = Set(SitePlan(standing).conflicts.filter { names.contains($0.other) }.map(\.site))
+        routes = standing.filter { !names.contains($0.workload) && !losers.contains($0.site) } + routes
+        for conflict in SitePlan(routes).conflicts {
+            guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
+                continue
+            }
+            try refuse(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
+            // A host of 0.2.0 would give the site to the workload whose name sorts first.
+            if !names.contains(conflict.other) {
+                workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
+                    site in
+                    site != conflict.site ? site : site.isGuarded ? site.closed : nil
+                }
+            }
+        }
     }
 
     private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
@@ -72,6 +88,12 @@ package enum AppliedSites {
     {
         var site = given
         site.port = try site.port ?? port(of: workload, paths)
+        let users: [Substring] = site.passwords.map { $0.prefix { $0 != ":" } }
+        if let user = users.first(where: { user in users.count { $0 == user } > 1 }) {
+            throw CommandError(
+                "the user \(user) has several passwords",
+                fix: "keep one; the list of an override file is added to the first file's")
+        }
         site.passwords = try site.passwords.map { try SitePassword.hashed($0, for: workload.spec.workload) }
         let source = workload.compose?.file ?? workload.spec.source
         for (key, path) in site.files where site.contents[key] == nil {
@@ -155,6 +177,9 @@ package enum AppliedSites {
     )
         throws
     {
+        for bypass in workloads.flatMap({ $0.spec.siteBypasses(among: $0.configuration.publish) }) {
+            Notices.send("note: \(bypass)\n")
+        }
         let names = Set(workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload))
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
         let lenient = Set(workloads.filter(\.hasIngress).map(\.spec.workload))

@@ -10,6 +10,7 @@ import Identity
 import Images
 import Placement
 import Primitives
+import SystemIO
 import Volumes
 import Workloads
 
@@ -52,6 +53,8 @@ package struct Deployment {
     private var newDirectories: [String: [WorkloadName]] = [:]
     private var newSources: [String: [WorkloadName]] = [:]
     private var replaced: [WorkloadSpec] = []
+    /// Later than all claims that this host knows, whatever its clock says.
+    private var claimTime = UInt64(clamping: WallTime.current().milliseconds)
     private let begunAt: Int = monotonicMilliseconds()
 
     /// Whether something is to come back after a reboot that wasn't before.
@@ -89,8 +92,9 @@ package struct Deployment {
             if isDryRun { shared = sharing.subjects } else { try sharing.carryOut() }
         }
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
-        var homes = VolumeHomes(
-            standing: try hosts[.domain]?.placed().works ?? [], applied: workloads.map(\.dataVolumes))
+        let works: [PlacedList.Work] = try hosts[.domain]?.placed().works ?? []
+        claimTime = works.flatMap(\.placement.claims.values).reduce(claimTime) { max($0, $1 &+ 1) }
+        var homes = VolumeHomes(standing: works, applied: workloads.map(\.dataVolumes))
         if let domain = hosts[.domain],
             workloads.contains(where: { operated.contains($0.spec.workload) && !$0.spec.mounts.isEmpty })
         {
@@ -233,6 +237,7 @@ package struct Deployment {
         if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
             workload.spec.job.isDeclared = false
         }
+        workload.spec.noteClaims(after: old, wasStopped: isStopped, at: claimTime)
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty,
             try hosts[scope]?.keepsInit(old, deadline: begunAt + 10_000) != true

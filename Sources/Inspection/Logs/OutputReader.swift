@@ -158,6 +158,11 @@ struct OutputReader {
         let chunk = [UInt8](unsafeUninitializedCapacity: OutputReader.readBytes) { bytes, count in
             count = max(0, Glibc.read(file.descriptor, bytes.baseAddress, bytes.count))
         }
+        // A crash may leave megabytes of zeros in the place of entries, and no entry is as long as a chunk.
+        if chunk.count == OutputReader.readBytes, OutputReader.newline(in: chunk, from: 0) == nil {
+            buffer = []
+            return true
+        }
         buffer += chunk
         return !chunk.isEmpty
     }

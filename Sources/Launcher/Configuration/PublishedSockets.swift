@@ -7,9 +7,10 @@ import Identity
 import Workloads
 
 enum PublishedSockets {
-    /// A host's gateway opens each port by itself later, so that one that is taken stops no other.
+    /// A host's gateway and its server of sites open each port by itself later, so that one that is taken stops no other.
     static func open(for configuration: WorkloadConfiguration) throws(LaunchFailure) -> [Int32] {
-        guard !configuration.isGateway || configuration.workload != .gateway else { return [] }
+        guard !configuration.isGateway || configuration.workload != .gateway, configuration.workload != .sites
+        else { return [] }
         var sockets: [Int32] = []
         for publication in configuration.publish where !publication.isForwarded {
             sockets.append(try open(publication))

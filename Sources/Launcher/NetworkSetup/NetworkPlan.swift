@@ -212,6 +212,8 @@ package struct NetworkPlan: Equatable, Sendable {
         case .workload:
             return common + [
                 Setting(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),
+                // A server that reloads by SO_REUSEPORT, as Caddy does, would reset the connections in its former listener's queue.
+                Setting(path: "net/ipv4/tcp_migrate_req", value: "1", isOptional: true),
                 Setting(
                     path: "net/ipv4/ping_group_range",
                     value: "\(pingGroups.lowerBound) \(pingGroups.upperBound)"),

@@ -278,7 +278,10 @@ final class Supervisor {
         case .goOn(let dial): sidecar.goOn(dial)
         case .verdict(let packet, let passes): sidecar.judge(packet, passes: passes)
         case .left: left()
-        case .openPort(let line): if plan.configuration.isGateway { ports.open(line, for: sidecar) }
+        case .openPort(let line):
+            if plan.configuration.isGateway || plan.configuration.workload == .sites {
+                ports.open(line, for: sidecar)
+            }
         // A predecessor takes no new config, and mustn't serve clients that this one shuts out.
         case .keepPorts(let lines): if ports.keep(lines) { sidecar.endPredecessors() }
         case .handsOver: if isRunning { sidecar.handsOver(at: MonotonicTime.current().nanoseconds) }

@@ -1,4 +1,4 @@
-// Whether clients from outside the mesh may reach a workload, by the published ports that lead to it.
+// Whether clients from outside the mesh may reach a workload, by the published ports and sites that lead to it.
 
 import HostClient
 import Identity
@@ -6,11 +6,13 @@ import SidecarProtocol
 import Workloads
 
 extension Explain {
-    /// - Parameter instances: all that run here.
+    /// - Parameters:
+    ///   - instances: all that run here.
+    ///   - elsewhere: the callee's instances on other hosts.
     static func outside(
         _ clients: WorkloadName, to callee: WorkloadName, _ port: ServicePort, _ instances: [Instance],
-        _ policy: CompiledPolicy?
-    ) -> Explanation {
+        _ policy: CompiledPolicy?, _ paths: MeshPaths, elsewhere: () throws -> [ExplainedEnd]
+    ) rethrows -> Explanation {
         let ends = Explain.ends(instances, policy)
         var explanation = Explanation(from: clients, to: callee, port: port)
         for own in ends.known {
@@ -19,9 +21,25 @@ extension Explain {
                 explanation.add(entry: index, of: own, at: Explain.now)
             }
         }
+        let sites: [Site] =
+            port.protocol == .tcp ? StoredOrders.spec(of: callee, in: paths)?.placement.sites ?? [] : []
+        var theirs: ExplainedEnd? = ends.known.first { $0.end.configuration.workload == callee }
+        if theirs == nil, !sites.isEmpty { theirs = try elsewhere().first }
+        for own in ends.known where own.end.configuration.workload == .sites {
+            for site in sites where site.port == port.port && !site.isClosed {
+                guard
+                    let index = own.end.configuration.publish.firstIndex(where: { $0.port == site.ports[0] })
+                else { continue }
+                explanation.add(
+                    site, entry: index, of: own, to: callee, knownAs: theirs, port,
+                    at: Explain.now)
+            }
+        }
         if explanation.findings.isEmpty {
             explanation.add(notes: ["no port of this host leads to \(callee):\(port)"])
-            if let policy { explanation.add(policy, from: clients, to: callee, port) }
+        }
+        if explanation.verdict == .unknown, let policy {
+            explanation.add(policy, from: clients, to: callee, port)
         }
         return explanation
     }

@@ -60,7 +60,11 @@ struct Explain: Command {
                     notes: EgressNotes.missing(configuration, only: host).map(\.error.description))
             }
         case .workload(let callee, let port) where caller == PolicySubject.outside?.workload:
-            explanation = Explain.outside(caller, to: callee, port, all, policy)
+            explanation = try Explain.outside(
+                caller, to: callee, port, all, policy, options.directories.paths
+            ) {
+                try others.running(callee.description)
+            }
         case .workload(let callee, let port):
             var theirs = Explain.ends(all.filter { $0.workload == callee.description }, policy)
             if theirs.known.isEmpty { theirs.known = try others.running(callee.description) }

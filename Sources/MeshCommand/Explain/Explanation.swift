@@ -71,6 +71,28 @@ struct Explanation {
                 decision: DecisionPreview.entry(own.end, by: index, at: now)))
     }
 
+    /// A site's clients have to pass the server's port, and then its call.
+    mutating func add(
+        _ site: Site, entry index: Int, of own: ExplainedEnd, to callee: WorkloadName,
+        knownAs theirs: ExplainedEnd?, _ port: ServicePort, at now: Now
+    ) {
+        let entry: Decision = DecisionPreview.entry(own.end, by: index, at: now)
+        let decision: Decision =
+            entry.isAllowed
+            ? DecisionPreview.caller(own.end, calls: callee, knownAs: theirs?.end, port: port, at: now)
+            : entry
+        if !findings.contains(where: { $0.instance == own.instance && $0.decision == decision }) {
+            findings.append(
+                Finding(
+                    side: "callee", workload: "\(WorkloadName.sites)", instance: own.instance,
+                    decision: decision))
+        }
+        if theirs == nil, unknown.isEmpty { unknown.append(callee.description) }
+        notes.append(
+            "the site \(site.names[0])\(site.path) leads there\(site.isGuarded ? ", for the clients that its own guard lets in" : "")"
+        )
+    }
+
     /// Explains a flow out of the mesh, which its own end alone decides.
     ///
     /// - Parameter scope: where this host finds the address.

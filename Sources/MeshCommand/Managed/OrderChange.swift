@@ -7,6 +7,7 @@ import Identity
 import Images
 import Placement
 import Primitives
+import SystemIO
 import Volumes
 import Workloads
 
@@ -126,7 +127,13 @@ enum OrderChange {
     private func send(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
         // The workload's port relay stops and starts with it.
         for part in [name.portRelay, name] {
-            guard case .run(let spec, _, let turn)? = try hosts.order(of: part)?.subject else { continue }
+            guard case .run(var spec, let isStopped, let turn)? = try hosts.order(of: part)?.subject else {
+                continue
+            }
+            if isStopped, self == .restart {
+                spec.noteClaims(
+                    after: spec, wasStopped: true, at: UInt64(clamping: WallTime.current().milliseconds))
+            }
             let next = self == .restart && part == name ? turn + 1 : turn
             try hosts.send(self == .remove ? .remove(part) : .run(spec, isStopped: self == .stop, turn: next))
         }

@@ -135,6 +135,12 @@ struct Run: ParsableCommand {
         }
         let name = try ManagedNames.workloads(
             [service], among: StoredOrders.specs(in: runner.paths).mapValues(\.source))[0]
+        guard StoredOrders.spec(of: name, in: runner.paths)?.isOutline != true else {
+            throw CommandError(
+                "this host may not read the order of \(name)",
+                fix: "type this on a host that may run it (mesh hosts)",
+                exitCode: OrderedRun.ownFailure)
+        }
         guard let spec = StoredOrders.spec(of: name, in: runner.paths),
             var configuration = spec.readConfiguration()
         else {

@@ -1,3 +1,4 @@
+import AgentLogic
 import ArgumentParser
 import HostClient
 import HostSupport
@@ -56,7 +57,9 @@ struct SiteList: Command {
                 ]))
         }
         if json { return CommandOutput(text: "\(JSON.object(["sites": .list(members)]))\n") }
-        return CommandOutput(text: rows.isEmpty ? "no workload has a site; see docs/SITES.md\n" : table.text)
+        return CommandOutput(
+            text: rows.isEmpty
+                ? "no workload that this host may run has a site; see docs/SITES.md\n" : table.text)
     }
 }
 

@@ -97,8 +97,8 @@ struct TrustSign: Command {
             text: json
                 ? "\(JSON.object(["grant": .text(out), "key_id": .text(keyID)]))\n"
                 : """
-                \(out) lets the key \(keyID) sign policies of \(bundle.trustDomain), \(days) days
-                On its host: mesh trust policy-key --install \(out)
+                \(out) lets the key \(keyID) sign \(`operator` ? "orders" : "policies") of \(bundle.trustDomain), \(days) days
+                On its host: mesh trust \(`operator` ? "operator" : "policy")-key --install \(out)
 
                 """)
     }

@@ -43,6 +43,35 @@ package enum DeliveryFailure: Int32, Error, Sendable {
     case other = 1
     case unreachable = 10
     case refused, login, tls, noCurl
+    case unanswered
+
+    /// The exit code of a delivery that was told to wait for up to 2^N seconds is this plus N.
+    private static let waitingCode: Int32 = 100
+    private static let doublingsMaximum: Int32 = 12
+
+    /// - Parameter retryAfter: the seconds that the receiver has asked for.
+    package func exitCode(retryAfter: Int?) -> Int32 {
+        guard let retryAfter, retryAfter > 0 else { return rawValue }
+        return Self.waitingCode
+            + min(Int32(Int.bitWidth - (retryAfter - 1).leadingZeroBitCount), Self.doublingsMaximum)
+    }
+
+    /// The failure of a delivery, and the pause before the next. An outage is looked at often, since that costs the receiver
+    /// nothing. A refusal lasts, and servers ban a host that repeats it.
+    ///
+    /// - Parameter failures: in a row, this one included.
+    package static func read(exitCode: Int32, failures: UInt64) -> (
+        failure: DeliveryFailure, pause: MonotonicTime.Duration
+    ) {
+        let isTold: Bool = (waitingCode...waitingCode + doublingsMaximum).contains(exitCode)
+        let failure: DeliveryFailure = isTold ? .refused : DeliveryFailure(rawValue: exitCode) ?? .other
+        guard failure != .unreachable, failure != .noCurl else {
+            return (failure, .seconds(min(failures, 5)))
+        }
+        let doublings: UInt64 = max(
+            min(failures, UInt64(doublingsMaximum)), isTold ? UInt64(exitCode - waitingCode) : 0)
+        return (failure, .seconds(1 << doublings))
+    }
 
     package var text: String {
         switch self {
@@ -51,6 +80,7 @@ package enum DeliveryFailure: Int32, Error, Sendable {
         case .refused: "it has refused the message"
         case .login: "it has refused the login"
         case .tls: "it has no TLS with a certificate that this host trusts"
+        case .unanswered: "it has taken the message, and hasn't answered"
         case .noCurl: "curl isn't installed"
         }
     }

@@ -97,13 +97,16 @@ extension Runner {
             }
             channel.running = nil
             if status != 0 {
-                let failure = DeliveryFailure(rawValue: status >> 8 & 0xFF) ?? .other
+                let (failure, pause) = DeliveryFailure.read(
+                    exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
                     record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
                 }
-                channel.failures = channel.failures + 1
+                // The tries of an outage don't lengthen the pause after a refusal that follows it.
+                channel.failures =
+                    failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
                 channel.wasUnreachable = failure == .unreachable
-                channel.waitsUntil = now + min(.seconds(channel.failures), Limits.alertPauseMaximum)
+                channel.waitsUntil = now + pause
                 alerting.status.ledger.failed(message, view)
             } else if message.isProbe {
                 channel.wasUnreachable = false
@@ -131,6 +134,6 @@ extension Runner {
 }
 
 extension Limits {
-    /// The longest pause between a host's attempts to reach one receiver.
+    /// The pause after a delivery that couldn't be started.
     static let alertPauseMaximum = MonotonicTime.Duration.seconds(5)
 }

@@ -45,8 +45,13 @@ extension Runner {
         gateway.isOutdated = false
         let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
         let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.typed : nil
+        let sites: [PlacementSettings] = placings.flatMap { placing in
+            placing.works.values.filter {
+                !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty) && placing.goesOn($0.workload)
+            }
+        }.map(\.placement)
         let wanted = GatewayPlan.configuration(
-            for: standing.compactMap(\.spec) + ending.map(\.spec), after: current)
+            for: standing.compactMap(\.spec) + ending.map(\.spec), beside: sites, after: current)
         guard wanted != current else { return }
         // Neither needs room on the disk.
         if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }

@@ -39,9 +39,10 @@ extension Driver {
         case (.get, "/certificates"): return certificatesAnswer()
         case (.post, "/reload"): return reload(request.body)
         case (.post, "/readiness"): return takeReadiness(request.body)
+        case (.post, "/cut"): return cutCalls(request.body)
         case (.post, "/shutdown"): return shutDown()
         case (.get, "/reload"), (.get, "/shutdown"), (.get, "/renew"), (.get, "/ping"), (.get, "/drill"),
-            (.get, "/readiness"), (.get, "/ping/large"):
+            (.get, "/readiness"), (.get, "/ping/large"), (.get, "/cut"):
             return .text(405, "\(request.path) takes POST")
         case (.post, "/live"), (.post, "/ready"), (.post, "/metrics"), (.post, "/flows"),
             (.post, "/config"), (.post, "/status"), (.post, "/identity"), (.post, "/certificates"):
@@ -50,7 +51,7 @@ extension Driver {
             return .text(
                 404,
                 "\(request.path) isn't here; there are GET /live /ready /metrics /flows /config /status "
-                    + "/identity /certificates and POST /reload /renew /shutdown /ping /drill /readiness /replace"
+                    + "/identity /certificates and POST /reload /renew /shutdown /ping /drill /readiness /replace /cut"
             )
         }
     }
@@ -118,6 +119,16 @@ extension Driver {
             logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
         }
         return .json { $0.member("changed", strings: changed) }
+    }
+
+    /// Ends the open connections of one line of `calls`. New ones are made as before.
+    private func cutCalls(_ body: [UInt8]) -> AdminResponse {
+        let text = String(decoding: body, as: UTF8.self)
+        guard let call = core.configuration.calls.first(where: { $0.spelling == text }) else {
+            return .text(404, "the body is no line of calls")
+        }
+        feed(.cutCalls(call.target, call.port))
+        return .text(200, "cut")
     }
 
     /// Takes the runner's decision on whether callers may find the program.

@@ -106,7 +106,7 @@ extension Driver {
                 $0.member("to", publication.target)
                 $0.member("from", strings: publication.from.map(\.description))
                 if let callee = publication.callee { $0.member("workload", callee.description) }
-                let listens = !isGateway || gatewaySockets.socket(of: publication) >= 0
+                let listens = !asksForPorts || gatewaySockets.socket(of: publication) >= 0
                 $0.member("listens", listens)
                 if let code = gatewaySockets.failure(of: publication) { $0.member("errno", code) }
                 $0.member("open", entry.decision.isAllowed && listens)

@@ -19,17 +19,25 @@ extension Driver {
         publishedSockets.append(socket)
     }
 
+    /// Whether the launcher opens and closes the host's ports on request, so that low ones need no new start. A launcher of 0.2.0
+    /// hands the sites' ports over at the start instead.
+    var asksForPorts: Bool {
+        isGateway || workload == .sites && publishedSockets.isEmpty
+    }
+
     func openPortProxy(_ rules: PortProxyRules) {
         // Most workloads publish nothing: no thread and no tables for them.
         guard portProxy != nil || !rules.entries.isEmpty else { return }
         let lines = rules.entries.map(\.publication)
-        let unused = isGateway ? keepPorts(of: lines) : []
+        let unused = asksForPorts ? keepPorts(of: lines) : []
         // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
         guard credentials != nil else { return }
         do {
             let portProxy = try self.portProxy ?? makePortProxy(isVeth: network?.datapath == .veth)
             self.portProxy = portProxy
-            let sockets = lines.map { isGateway ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0) }
+            let sockets = lines.map {
+                asksForPorts ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0)
+            }
             portProxy.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
         } catch {
             logger.error("published ports can't be served: \(error)")
@@ -65,7 +73,7 @@ extension Driver {
             return
                 "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
         }
-        guard network != nil else { return nil }
+        guard network != nil, !asksForPorts else { return nil }
         for publication in configuration.publish where publishedSocket(for: publication) < 0 {
             return
                 "publish \(publication.spelling): port \(publication.port) of this host can't be opened; a port below "

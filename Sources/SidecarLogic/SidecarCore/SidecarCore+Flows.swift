@@ -252,6 +252,13 @@ extension SidecarCore {
         effects.append(.cut(id, reason))
     }
 
+    mutating func cutCalls(to name: WorkloadName, _ port: UInt16?) {
+        let open = flows.filter {
+            $1.direction == .outbound && $1.workload == name && $1.port.port == port ?? $1.port.port
+        }
+        for id in open.keys.sorted() { cut(id, .policy, tellPeer: true) }
+    }
+
     private mutating func finish(_ id: FlowHandle, _ reason: CloseReason) {
         guard let flow = flows[id] else { return }
         switch flow.phase {

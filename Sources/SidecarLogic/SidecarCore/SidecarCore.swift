@@ -280,6 +280,7 @@ package struct SidecarCore {
         case .cameToPortProxy(let reports): cameToPortProxy(reports)
         case .clientCame(let flow, let client, let line): clientCame(flow, client, by: line)
         case .leaving: beginLeaving()
+        case .cutCalls(let name, let port): cutCalls(to: name, port)
         case .listens(let listeners): listens(on: listeners)
         case .recordsPressed(let isPressed): recordsPressed(isPressed)
         case .clockStepped: clockStepped()

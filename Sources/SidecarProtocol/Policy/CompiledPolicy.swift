@@ -72,7 +72,9 @@ package struct CompiledPolicy: Sendable {
         if let rule = first(of: denies, channelDenies, question, { $0 || $1 }, time) {
             return PolicyVerdict(isAllowed: false, rule: name(rule), reason: .policy)
         }
-        if let rule = first(of: allows, channelAllows, question, { $0 && $1 }, time) {
+        var allowing: PolicyQuestion = question
+        allowing.beside.removeAll { !$0.mayAllow }
+        if let rule = first(of: allows, channelAllows, allowing, { $0 && $1 }, time) {
             return PolicyVerdict(isAllowed: true, rule: name(rule), reason: .finished)
         }
         switch document.unmatched {

@@ -116,6 +116,8 @@ package struct PolicyQuestion: Hashable, Sendable {
     package var channel: Channel?
     /// Other names of the same flow: what a rule denies to one of them is denied, and a rule that allows one is enough.
     package var beside: [PolicyQuestion] = []
+    /// Whether a rule that allows this name, as one of `beside`, counts. A denial always does.
+    package var mayAllow = true
 
     package enum Channel: Hashable, Sendable {
         /// Asks whether any channel is allowed.

@@ -95,11 +95,18 @@ package struct PortProxyReport: Hashable, Sendable {
 }
 
 extension PolicyQuestion {
-    /// The question about a flow inside the mesh. A flow from a gateway, or from the callee's own port proxy, comes from outside,
+    /// The question about a flow inside the mesh. A flow from a gateway, from the server of sites, or from the callee's own port proxy, comes from outside,
     /// too.
     package static func flow(from: PolicySubject, to: PolicySubject, _ port: ServicePort) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
         guard from.workload.isOfMesh, let outside = PolicySubject.outside else { return question }
+        if from.workload == .sites {
+            // A rule that lets outside clients at a workload's published ports has never opened its sites.
+            var clients = PolicyQuestion(from: outside, to: to, port: port)
+            clients.mayAllow = false
+            question.beside = [clients]
+            return question
+        }
         let portRelay = to.workload.portRelay
         let others =
             from.workload == .gateway

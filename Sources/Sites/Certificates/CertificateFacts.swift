@@ -9,7 +9,7 @@ package struct CertificateFacts: Equatable {
     let end: Int
     package let names: [String]
 
-    private typealias Element = (tag: UInt8, content: ArraySlice<UInt8>)
+    typealias Element = (tag: UInt8, content: ArraySlice<UInt8>)
     private static let alternativeNames: [UInt8] = [0x55, 0x1D, 0x11]
 
     /// Parses the first certificate in the text.
@@ -50,7 +50,7 @@ package struct CertificateFacts: Equatable {
     }
 
     /// The elements that follow each other, up to the first damaged one.
-    private static func elements(_ bytes: ArraySlice<UInt8>) -> [Element] {
+    static func elements(_ bytes: ArraySlice<UInt8>) -> [Element] {
         var rest = bytes
         var found = [Element]()
         while let tag = rest.popFirst(), let first = rest.popFirst() {

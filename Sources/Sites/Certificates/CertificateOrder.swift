@@ -3,6 +3,7 @@
 // The answer to an HTTP challenge is `TOKEN.THUMBPRINT`, and the thumbprint belongs to the domain's account. So every host's
 // Caddy answers every challenge by one fixed rule, and it doesn't matter which host the authority reaches.
 
+import AgentLogic
 import CLinuxShims
 import Glibc
 import HostSupport
@@ -16,8 +17,9 @@ package struct CertificateOrder {
     let site: Site
     let directory: String
 
-    /// The pause after each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour.
-    private static let pauses = [10, 60, 300, 1_200, 3_600]
+    /// The pause after each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour, and pauses
+    /// the name after 1,152 in a row.
+    private static let pauses = [10, 60, 300, 1_200, 3_600, 3_600, 7_200, 14_400, 28_800, 86_400]
     private static let timeoutMilliseconds = 900_000
 
     package init?(_ name: String, in plan: SitePlan) {
@@ -55,9 +57,23 @@ package struct CertificateOrder {
     func isDue(in store: SiteStore, at now: Int) -> Bool {
         guard isNeeded(in: store, at: now) else { return false }
         guard let failure = failure(in: store) else { return true }
+        var pause: Int = CertificateOrder.pauses[min(failure.failures, CertificateOrder.pauses.count) - 1]
+        // A certificate that lasts a few days needs its tries before its end.
+        if let held = store[.certificate, name], held.end > now {
+            pause = min(pause, max(3_600, (held.end - now) / 4))
+        }
         // Also where that host's clock is ahead.
-        return abs(now - failure.time)
-            >= CertificateOrder.pauses[min(failure.failures, CertificateOrder.pauses.count) - 1]
+        return abs(now - failure.time) >= max(pause, failure.end - failure.time)
+    }
+
+    /// The time before which the authority wants no further try, in seconds since 1970, and a week ahead at most.
+    static func retryTime(in said: String, at now: Int) -> Int? {
+        let text: String = said.lowercased()
+        guard let mark = text.firstRange(of: "retry after ") else { return nil }
+        let time: Substring = text[mark.upperBound...].prefix(19)
+        return WallClock.seconds(rfc3339: time.prefix(10) + "T" + time.suffix(8) + "Z").map {
+            min($0, now + 7 * 86_400)
+        }
     }
 
     /// Puts the certificate into the store, or else the failure.
@@ -66,6 +82,7 @@ package struct CertificateOrder {
             var attempt = SiteRecord(.attempt, name)
             (attempt.what, attempt.fix) = (CommandError(error).what, CommandError(error).fix)
             (attempt.source, attempt.failures) = (settings, (failure(in: store)?.failures ?? 0) + 1)
+            attempt.end = CertificateOrder.retryTime(in: attempt.what, at: WallClock.now()) ?? 0
             attempt.isForced = store.attempt(for: name)?.isForced == true
             try store.add([attempt])
         }
@@ -78,21 +95,42 @@ package struct CertificateOrder {
         let email = site.email.isEmpty ? "hostmaster@" + name.drop { "*.".contains($0) } : site.email
         let server = String(
             directory.dropFirst("https://".count).prefix { $0 != "/" }.map { $0 == ":" ? "_" : $0 })
-        try scratch.write(account, to: "accounts/\(server)/\(email)/keys/\(email).key")
+        let roots: String? = try site.contents["trust"].map { try scratch.write($0, to: "trust") }
+        let isFifth: Bool = CertificateOrder.isFifth(
+            String(decoding: try ToolRun.run([lego, "--version"]).output, as: UTF8.self))
+        let place = "accounts/\(server)/\(email)/"
+        try scratch.write(account, to: place + (isFifth ? "" : "keys/") + "\(email).key")
+        if isFifth {
+            if let said = try ACMEAccount(key: account).register(email, at: directory, roots: roots, scratch)
+            {
+                throw failure(said)
+            }
+            let facts = JSON.object([
+                "id": .text(email), "email": .text(email), "keyType": .text("EC256"),
+                "server": .text(directory),
+                "origin": .text("command"),
+            ])
+            try scratch.write(facts.description, to: place + "account.json")
+        }
         var words = [
-            lego, "--accept-tos", "--path=\(scratch.path)", "--server=\(directory)", "--email=\(email)",
+            "--accept-tos", "--path=\(scratch.path)", "--server=\(directory)", "--email=\(email)",
             "--domains=\(name)",
         ]
         words += site.dns.isEmpty ? ["--http", "--http.webroot=\(scratch.path)"] : ["--dns=\(site.dns)"]
-        if !site.resolver.isEmpty { words += ["--dns.resolvers=\(site.resolver)", "--dns.disable-cp"] }
+        if !site.resolver.isEmpty {
+            words += [
+                "--dns.resolvers=\(site.resolver)",
+                isFifth ? "--dns.propagation.disable-ans" : "--dns.disable-cp",
+            ]
+        }
         // This process is the order's alone, and others can't read its variables as they can read arguments.
         for (key, value) in site.variables { setenv(key, value, 1) }
         setenv("HOME", scratch.path, 1)
-        if let roots = site.contents["trust"] {
-            setenv("LEGO_CA_CERTIFICATES", try scratch.write(roots, to: "trust"), 1)
-        }
+        if let roots { setenv("LEGO_CA_CERTIFICATES", roots, 1) }
         let deadline = monotonicMilliseconds() + CertificateOrder.timeoutMilliseconds
-        let run = try ToolRun.run(words + ["run"], hasStalled: { monotonicMilliseconds() > deadline })
+        let run = try ToolRun.run(
+            [lego] + (isFifth ? ["run"] + words : words + ["run"]),
+            hasStalled: { monotonicMilliseconds() > deadline })
         guard run.hasSucceeded else {
             throw failure(String(decoding: run.output, as: UTF8.self) + run.errorOutput)
         }
@@ -103,6 +141,12 @@ package struct CertificateOrder {
         record.source = directory
         try record.readValidity()
         return record
+    }
+
+    /// Whether `lego --version` names 5 or a later one. Debian's lego 4 calls itself `dev`.
+    static func isFifth(_ said: String) -> Bool {
+        Int(said.split(separator: " ").dropFirst(2).first?.drop { $0 == "v" }.prefix(while: \.isNumber) ?? "")
+            ?? 0 >= 5
     }
 
     /// By the problem type that the authority has sent (RFC 8555, 6.7).
@@ -134,6 +178,10 @@ package struct CertificateOrder {
         case ("rejectedIdentifier", _):
             return CommandError(
                 "the authority doesn't certify this name" + detail, fix: "write authority: own")
+        case ("", false) where line.contains("unrecognized DNS provider"):
+            return CommandError(
+                "this lego has no provider \(site.dns); Debian builds it without many of those that lego dnshelp lists",
+                fix: "install lego from its makers, and name it by MESH_LEGO (docs/SITES.md)")
         case ("", _):
             return CommandError(
                 "lego failed" + detail,
@@ -143,29 +191,5 @@ package struct CertificateOrder {
         default:
             return CommandError("the authority refuses" + detail, fix: "correct that, then mesh site renew")
         }
-    }
-
-    /// A new key for the domain's account, with its thumbprint (RFC 7638).
-    static func account() throws -> SiteRecord {
-        var record = SiteRecord(.account)
-        record.key = try SiteTool.newKey()
-        // SEC 1 ends with the two coordinates of the public key.
-        guard let point = CertificateFacts.block("EC PRIVATE KEY", in: record.key)?.suffix(64),
-            point.count == 64
-        else {
-            throw CommandError("openssl's key can't be read", fix: "OpenSSL 3 is needed")
-        }
-        func text(_ bytes: some Sequence<UInt8>) -> String {
-            String(
-                Base64.encode(Array(bytes)).filter { $0 != "=" }.map {
-                    $0 == "+" ? "-" : $0 == "/" ? "_" : $0
-                })
-        }
-        let key = JSON.object([
-            "crv": .text("P-256"), "kty": .text("EC"), "x": .text(text(point.prefix(32))),
-            "y": .text(text(point.suffix(32))),
-        ])
-        record.source = text(SHA256.hash(Array(key.description.utf8)))
-        return record
     }
 }

@@ -3,6 +3,7 @@
 // A host gets the keys of the names whose workloads it may run. Only a host that may run everything gets the keys of the
 // account and of the authority, and only such a host is believed.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport

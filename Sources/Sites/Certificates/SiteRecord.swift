@@ -25,7 +25,7 @@ package struct SiteRecord: Equatable {
     package var certificate = ""
     /// The account's thumbprint, a certificate's ACME directory, or the hash of the settings that an attempt used.
     var source = ""
-    /// The certificate's validity.
+    /// The certificate's validity. An attempt ends when the authority permits the next one.
     var begin = 0
     var end = 0
     /// The failures in a row, and the last one.

@@ -4,6 +4,7 @@
 // minutes without progress. Before it acts, a host exchanges records with all others: they may have the certificate already, and
 // must know the account to answer the challenge. If two hosts act at once, only a certificate is wasted.
 
+import AgentLogic
 import HostSupport
 import Primitives
 import Workloads
@@ -108,7 +109,7 @@ package struct SiteRenewal {
         for task in own where jobs[task.id] == nil && jobs.count < SiteRenewal.jobsMaximum {
             jobs[task.id] = SiteJob {
                 switch task {
-                case .account: try store.add([try CertificateOrder.account()])
+                case .account: try store.add([try ACMEAccount.record()])
                 case .authority: try store.add([try OwnAuthority.root(store.paths)])
                 case .order(let order): try order.carryOut(store)
                 }

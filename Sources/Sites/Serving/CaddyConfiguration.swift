@@ -1,5 +1,6 @@
 // Caddy's JSON config for the sites of a plan. It never asks an authority: all certificates stand in the config.
 
+import AgentLogic
 import HostSupport
 import Primitives
 import Workloads
@@ -10,15 +11,17 @@ struct CaddyConfiguration {
     /// While this file is there, each answer tells its client to close the connection.
     static let closingFile = "closing"
 
-    private let plan: SitePlan
+    let plan: SitePlan
     private let thumbprint: String?
     private let pairs: [JSON]
     private let digest: UInt64
+    private let keepsStreams: Bool
 
     /// - Parameters:
     ///   - certificates: those of the sites' own files are added.
     ///   - thumbprint: of the domain's ACME account.
-    init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?) {
+    init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?, keepsStreams: Bool = false) {
+        self.keepsStreams = keepsStreams
         self.plan = plan
         self.thumbprint = thumbprint
         var (all, seen) = (certificates.map { ($0.certificate, $0.key) }, Set<String>())
@@ -93,7 +96,9 @@ struct CaddyConfiguration {
                     [.response(200, body: "{http.regexp.acme.1}.\(thumbprint)")]))
         }
         routes += CaddyConfiguration.ordered(plan.closures + own).map { route, names in
-            guard !route.isPlain else { return CaddyRoute(route).json(for: names) }
+            guard !route.isPlain else {
+                return CaddyRoute(route, keepsStreams: keepsStreams).json(for: names)
+            }
             let port = route.site.httpsPort == 443 ? "" : ":\(route.site.httpsPort)"
             let location = JSON.object([
                 "Location": .texts(["https://{http.request.host}\(port){http.request.uri}"])
@@ -106,7 +111,9 @@ struct CaddyConfiguration {
 
     private func secureServers(at port: UInt16, datagrams: [String]) -> [(String, JSON)] {
         let own = plan.routes.filter { !$0.isPlain && $0.site.httpsPort == port }
-        let routes = CaddyConfiguration.ordered(plan.closures + own).map { CaddyRoute($0).json(for: $1) }
+        let routes = CaddyConfiguration.ordered(plan.closures + own).map {
+            CaddyRoute($0, keepsStreams: keepsStreams).json(for: $1)
+        }
         func secure(first: [JSON], _ protocols: [String]) -> JSON {
             server(at: port, first + routes, own).adding([
                 "tls_connection_policies": .list([.object([:])]), "protocols": .texts(protocols),

@@ -1,5 +1,6 @@
 // A site in Caddy's config: its access checks, and the proxy to the program.
 
+import AgentLogic
 import HostSupport
 import Identity
 import Primitives
@@ -12,28 +13,65 @@ struct CaddyRoute {
     private let route: SitePlan.Route
     private var site: Site { route.site }
 
-    init(_ route: SitePlan.Route) { self.route = route }
+    private let keepsStreams: Bool
+
+    init(_ route: SitePlan.Route, keepsStreams: Bool = false) {
+        self.route = route
+        self.keepsStreams = keepsStreams
+    }
 
     func json(for names: [String]) -> JSON {
-        var match = JSON.object(names == ["*"] ? [:] : ["host": .texts(names)])
+        let host = JSON.object(names == ["*"] ? [:] : ["host": .texts(names)])
+        var matches: [JSON] = [host]
         if !site.path.isEmpty || site.isExact {
             let own = site.isExact ? [site.path.isEmpty ? "/" : site.path] : [site.path, site.path + "/*"]
-            match = match.adding(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])
+            matches = [host.adding(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])]
+            if site.isGuarded {
+                matches.append(host.adding(["path_regexp": .object(["pattern": .text(servletPattern)])]))
+            }
         }
-        guard !site.isClosed else {
-            return .route(
-                match, [.response(403, body: "This address is closed, since its guard can't be followed.\n")])
+        let steps: [JSON] =
+            [.route(nil, [CaddyRoute.anonymity])] + networks + password + login + stripping + calls
+        let handler: JSON =
+            site.isClosed
+            ? .response(403, body: "This address is closed, since its guard can't be followed.\n")
+            : .handler("subroute", ["routes": .list(steps)])
+        return JSON.route(nil, [handler]).adding(["match": .list(matches)])
+    }
+
+    /// The paths that a servlet container reads as this site's: it drops `;a=b` from each part, and so takes `..;` for `..`.
+    private var servletPattern: String {
+        let between = "(/+\\.?;[^/]*)*/+"
+        let parts: [String] = site.path.split(separator: "/").map {
+            between + $0.replacing(".", with: "\\.").replacing("+", with: "\\+") + "(;[^/]*)?"
         }
-        let steps = networks + password + login + stripping + [.route(nil, [proxy(to: route.call)])]
-        return .route(match, [.handler("subroute", ["routes": .list(steps)])])
+        return "(?i)/\\.\\.;|^" + (parts.isEmpty ? "/;[^/]*" : parts.joined())
+            + (site.isExact ? "$" : "(/|$)")
+    }
+
+    /// gRPC needs HTTP/2 up to the program. gRPC-Web has another type, and works by HTTP/1.1.
+    private var calls: [JSON] {
+        let types = JSON.object([
+            "Content-Type": .texts(["application/grpc", "application/grpc+*", "application/grpc;*"])
+        ])
+        return [
+            .route(
+                .object(["header": types]), [proxy(to: route.call, keepsAlive: true, versions: ["h2c", "2"])]),
+            .route(nil, [proxy(to: route.call)]),
+        ]
     }
 
     /// Each request has a connection of its own. So a change of version, which loses no new connection, loses no request.
-    private func proxy(to call: WorkloadConfiguration.Call, keepsAlive: Bool? = nil) -> JSON {
+    private func proxy(to call: WorkloadConfiguration.Call, keepsAlive: Bool? = nil, versions: [String] = [])
+        -> JSON
+    {
         let keepAlive = JSON.object([
             "enabled": .bool(keepsAlive ?? site.keepsAlive), "idle_timeout": .text("4s"),
         ])
-        return .handler(
+        let transport = JSON.object([
+            "protocol": .text("http"), "compression": .bool(false), "keep_alive": keepAlive,
+        ])
+        let proxy = JSON.handler(
             "reverse_proxy",
             [
                 "upstreams": .list([
@@ -41,14 +79,14 @@ struct CaddyRoute {
                         "dial": .text("\(call.target.name).\(call.target.namespace).mesh.:\(call.port ?? 80)")
                     ])
                 ]),
-                "transport": .object([
-                    "protocol": .text("http"), "compression": .bool(false), "keep_alive": keepAlive,
-                ]),
+                "transport": versions.isEmpty ? transport : transport.adding(["versions": .texts(versions)]),
                 // Caddy repeats a request that has reached the program only if it is a GET.
                 "load_balancing": .object([
                     "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
                 ]),
             ])
+        // `SiteController` ends the streams of clients that have lost their permission.
+        return keepsStreams ? proxy.adding(["stream_close_delay": .text("720h")]) : proxy
     }
 
     private var stripping: [JSON] {
@@ -68,19 +106,19 @@ struct CaddyRoute {
         ]
     }
 
-    /// Removes all that a client may claim about itself, and names the person.
+    /// Removes all that a client may claim about itself. Many servers read `_` as `-`.
+    private static var anonymity: JSON {
+        let claims: [String] = ["User", "Email", "Groups", "Preferred-Username"].flatMap { claim in
+            ["X-Forwarded-", "X-Forwarded_", "X_Forwarded-", "X_Forwarded_"].flatMap { prefix in
+                Set([claim, claim.replacing("-", with: "_")]).sorted().map { prefix + $0 }
+            }
+        }
+        return .handler("headers", ["request": .object(["delete": .texts(claims)])])
+    }
+
     private static func naming(_ user: String) -> JSON {
-        let claims = [
-            "X-Forwarded-Email", "X-Forwarded-Groups", "X-Forwarded-Preferred-Username", "X_Forwarded_User",
-        ]
-        return .handler(
-            "headers",
-            [
-                "request": .object([
-                    "delete": .texts(claims),
-                    "set": .object([JSON.Member(key: userHeader, value: .texts([user]))]),
-                ])
-            ])
+        let header = JSON.object([JSON.Member(key: userHeader, value: .texts([user]))])
+        return .handler("headers", ["request": .object(["set": header])])
     }
 
     private var password: [JSON] {

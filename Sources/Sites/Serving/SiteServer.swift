@@ -3,6 +3,7 @@
 // It opens its ports itself and not by the gateway, which would spread a host's clients over all hosts. It has no egress, and
 // sees one directory of mesh's, with its config and its admin socket. Under root it runs as the user `caddy`.
 
+import AgentLogic
 import Glibc
 import HostClient
 import HostSupport
@@ -23,21 +24,44 @@ struct SiteServer {
     /// The launch that has loaded or refused that config, with these ports.
     private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
     private var startingSince: Int?
+    private(set) var controller = SiteController()
+    private var caddy: CaddyProgram?
 
     private static let timeoutMilliseconds = 20_000
     /// A Caddy that has just begun gets its first certificates without a pause.
     private static let youth = MonotonicTime.Duration.seconds(15)
+
+    /// In the spec of a Caddy whose launcher opens and closes ports while it runs. An agent of 0.2.0 restarts such a Caddy, as
+    /// its sidecar needs.
+    private static let livePortsMark = "CADDY_PORTS=live"
 
     init(paths: MeshPaths) { self.paths = paths }
 
     private var directory: String { paths.sitesDirectory + "/server" }
     private var file: String { directory + "/caddy.json" }
 
+    /// The plan without the sites that Caddy refuses.
+    mutating func admitted(_ plan: SitePlan) -> SitePlan {
+        let found = CaddyProgram(after: caddy)
+        if found?.build != caddy?.build {
+            controller.forgetChecks()
+            made = nil
+        }
+        caddy = found
+        guard let found, plan.isWanted else { return plan }
+        return controller.admitted(plan) { [paths] in found.refusal(of: $0, paths) }
+    }
+
     mutating func keep(_ plan: SitePlan, _ store: SiteStore, _ runner: RunnerClient, at now: Int) throws {
         let row = try runner.list().first { $0.workload == .sites }
         let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
-        let ports = openPorts(
-            plan, held: row?.state == .running || row?.state == .ending ? standing?.typed?.publish ?? [] : [])
+        let isUp: Bool = row?.state == .running || row?.state == .ending
+        let held: [ServicePort] = isUp ? standing?.typed?.publish.map(\.port) ?? [] : []
+        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?.typed
+        let (ports, obstacles) = SiteController.ports(
+            of: plan, held: held, gateway: gateway?.publish ?? [], obstacle: obstacle)
+        blocked = Dictionary(
+            uniqueKeysWithValues: obstacles.map { ($0.description, CommandError($1.what, fix: $1.fix)) })
         isStarting = false
         problem = plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.missing : nil
         guard plan.isWanted, ports.contains(where: { $0.protocol == .tcp }) else {
@@ -48,20 +72,22 @@ struct SiteServer {
             return
         }
         // An upgrade of its package may have removed it for a moment.
-        guard let caddy = SiteTool.caddy.path else { return }
+        guard let caddy else { return }
         do {
             let configuration = configuration(plan, store)
-            let spec = caddySpec(plan, ports, caddy, configuration)
-            let needsStart =
-                standing.map {
-                    $0.environment != spec.environment || $0.typed?.publish.map(\.port) != ports
-                } ?? true
+            // A launcher of 0.2.0 goes on until it lacks a port.
+            let staysEarlier: Bool =
+                standing?.environment.contains(SiteServer.livePortsMark) == false && held == ports
+            let spec = caddySpec(plan, ports, caddy, configuration, hasLivePorts: !staysEarlier)
+            let needsStart: Bool = standing?.environment != spec.environment
             // A launch that has failed may have failed for the file, and so gets the present config.
             if needsStart || row?.state != .running && loaded?.process != 0 {
                 try write(configuration)
                 loaded = (0, ports, nil)
             }
-            if needsStart || standing?.compiled != spec.compiled || row?.state == .stopped {
+            if needsStart || standing?.compiled != spec.compiled || standing?.stopTimeout != spec.stopTimeout
+                || row?.state == .stopped
+            {
                 _ = try runner.ask(.keep(spec.encoded(), restarts: needsStart && standing != nil))
             }
             isStarting =
@@ -78,24 +104,8 @@ struct SiteServer {
 
     // MARK: Ports
 
-    /// Leaves out ports that can't be opened, so that other sites are served.
-    private mutating func openPorts(_ plan: SitePlan, held: [Publication]) -> [ServicePort] {
-        blocked = [:]
-        guard plan.isWanted else { return [] }
-        return Set(plan.routes.flatMap(\.ports)).sorted().filter { port in
-            if !held.contains(where: { $0.port == port }) { blocked[port.description] = obstacle(to: port) }
-            return blocked[port.description] == nil
-        }
-    }
-
-    private func obstacle(to port: ServicePort) -> CommandError? {
+    private func obstacle(to port: ServicePort) -> ConfigurationError? {
         let what = "port \(port) can't be opened"
-        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?.typed
-        if let holder = gateway?.publish.first(where: { $0.port == port })?.callee {
-            return CommandError(
-                "\(what): \(holder) publishes it",
-                fix: "give that one a site in place of the port, or remove it")
-        }
         let isTCP = port.protocol == .tcp
         let trial = Socket.bound(
             to: Endpoint(IPAddress(v4: 0), port.port), isTCP ? .stream : .datagrams, isBlocking: true
@@ -108,7 +118,7 @@ struct SiteServer {
         }
         let code = errno
         let other = "write other ports into the site: {http: 8080, https: 8443}"
-        return CommandError(
+        return ConfigurationError(
             "\(what): \(errorText(code))",
             fix: PortFailure(code) == .privileged
                 ? "allow it by sudo sysctl net.ipv4.ip_unprivileged_port_start=80, or \(other)"
@@ -127,10 +137,11 @@ struct SiteServer {
     }
 
     private func caddySpec(
-        _ plan: SitePlan, _ ports: [ServicePort], _ caddy: String, _ caddyConfiguration: CaddyConfiguration
+        _ plan: SitePlan, _ ports: [ServicePort], _ caddy: CaddyProgram,
+        _ caddyConfiguration: CaddyConfiguration, hasLivePorts: Bool
     ) -> WorkloadSpec {
         var configuration = WorkloadConfiguration(workload: .sites)
-        configuration.command = [caddy, "run", "--config", "caddy.json"]
+        configuration.command = [caddy.path, "run", "--config", "caddy.json"]
         // The user caddy can't pass the directories above it, so it begins there.
         (configuration.sockets, configuration.image.directory) = ([directory], directory)
         configuration.publish = ports.map {
@@ -151,17 +162,18 @@ struct SiteServer {
         }
         var workload = AppliedWorkload(configuration, source: "mesh", directory: "/")
         // Another build of Caddy is a change, and so is started at once.
-        let build = FileStatus(caddy).map { "\(caddy) \($0.size) \($0.modified)" } ?? ""
-        workload.spec.environment = [
-            "XDG_DATA_HOME=/proc/self/cwd", "XDG_CONFIG_HOME=/proc/self/cwd", "CADDY_BUILD=\(build)",
-        ]
+        workload.spec.environment =
+            ["XDG_DATA_HOME=/proc/self/cwd", "XDG_CONFIG_HOME=/proc/self/cwd", "CADDY_BUILD=\(caddy.build)"]
+            + (hasLivePorts ? [SiteServer.livePortsMark] : [])
+        // A Caddy that ends listens no more, and waits for its streams.
+        workload.spec.stopTimeout = .seconds(2)
         return workload.spec(continuing: nil)
     }
 
     // MARK: The config
 
     private mutating func configuration(_ plan: SitePlan, _ store: SiteStore) -> CaddyConfiguration {
-        let source = "\(plan.digest(.host)) \(plan.digest(.domain)) \(plan.routes.count) \(store.digest)"
+        let source = "\(CBOR.texts((plan.routes + plan.closures).map(\.id)).shortHash) \(store.digest)"
         let now: Int = WallClock.now()
         if let made, source == made.source, made.from <= now, now < made.until { return made.configuration }
         var records = plan.acmeNames.compactMap { store[.certificate, $0] }
@@ -180,7 +192,7 @@ struct SiteServer {
         }
         let configuration = CaddyConfiguration(
             plan: plan, certificates: records,
-            thumbprint: store[.account]?.source)
+            thumbprint: store[.account]?.source, keepsStreams: caddy?.keepsStreams ?? false)
         made = (configuration, source, from, until)
         loaded = nil
         return configuration
@@ -228,8 +240,14 @@ struct SiteServer {
         guard case .success(let answer) = AdminClient.ask([(socket, request)], timeout: 30_000)[0] else {
             return false
         }
-        if answer.isOK { try write(configuration) }
-        let reason = (answer.json?["error"].text ?? answer.text).prefix(400)
+        if answer.isOK {
+            for call in controller.noteLoaded(configuration.plan) {
+                _ = AdminClient.ask(
+                    instance + "/" + MeshPaths.adminSocketName, .post("/cut", Array(call.spelling.utf8)))
+            }
+            try write(configuration)
+        }
+        let reason: String = CaddyProgram.cause(in: answer.json?["error"].text ?? answer.text)
         let refusal = CommandError(
             "Caddy refuses its config: \(reason)", fix: "correct the last change of a site")
         loaded = (process, ports, answer.isOK ? nil : refusal)

@@ -174,7 +174,7 @@ extension ConfigurationKey {
             extend: { $1.placement.reserve = $0.placement.reserve }),
         .list(
             "hosts", \.placement.conditions, .ofKeeping, example: "disk=ssd",
-            "The hosts on which it may run: a host's name, `!b` for every host but b, or labels of hosts (`disk=ssd`, `disk!=ssd`).",
+            "The hosts on which it may run: names of hosts, any of which will do; `!b` for every host but b; or labels of hosts (`disk=ssd`, `disk!=ssd`), all of which have to hold.",
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.condition(text) }),
         .single(

@@ -31,6 +31,13 @@ package struct PlacementSettings: Hashable, Sendable {
             self.isWanted = isWanted
         }
 
+        /// `hosts: [a, b]` is the one condition `host=a/b`, which earlier releases read too, and which no host of theirs meets.
+        package func isMet(by own: String?) -> Bool {
+            let isAlternative: Bool =
+                label == "host" && value.split(separator: "/").contains { $0 == own ?? "" }
+            return (own == value || isAlternative) == isWanted
+        }
+
         package var spelling: String { "\(label)\(isWanted ? "=" : "!=")\(value)" }
     }
 
@@ -53,6 +60,8 @@ package struct PlacementSettings: Hashable, Sendable {
     package var update = Schedule()
     /// The names by which every host serves it to browsers.
     package var sites: [Site] = []
+    /// Since when it has asked for each port and address, by `Claim.key`.
+    package var claims: [UInt64: UInt64] = [:]
 
     package init() {}
 }
@@ -137,6 +146,16 @@ extension ConfigurationGrammar {
     }
 }
 
+extension ConfigurationKey {
+    /// Joins the plain names among the entries of `hosts`, which are alternatives. All other entries have to hold together.
+    package func combined(_ texts: [String]) -> [String] {
+        let names: [String] =
+            name == "hosts" ? texts.filter { !$0.isEmpty && !$0.contains("=") && !$0.hasPrefix("!") } : []
+        guard names.count > 1 else { return texts }
+        return [names.joined(separator: "/")] + texts.filter { !names.contains($0) }
+    }
+}
+
 extension Limits {
     package static let instancesMaximum: UInt64 = 1_000
 }
@@ -150,7 +169,7 @@ extension PlacementSettings {
             number, .unsigned(reserve.memory), .unsigned(reserve.processors),
             .texts(conditions.map(\.spelling)),
         ]
-        let updates = update != Schedule() || !sites.isEmpty
+        let updates = update != Schedule() || !sites.isEmpty || !claims.isEmpty
         let isLonger = range != nil || budget != nil || data != DataSettings() || updates
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
         // Earlier versions read no further.
@@ -158,7 +177,9 @@ extension PlacementSettings {
         if data != DataSettings() || updates { later.append(data.item) }
         if updates { later.append(update == Schedule() ? .null : update.item) }
         // As bytes, since answers that hold this are nested as deep as readers permit.
-        if !sites.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
+        if !sites.isEmpty || !claims.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
+        let times: [CBOR] = claims.sorted { $0.key < $1.key }.flatMap { [.unsigned($0), .unsigned($1)] }
+        if !times.isEmpty { later.append(.bytes(CBOR.array(times).encoded())) }
         return .array(parts + [.bool(endsFirst), .bool(isExclusive), .text(home)] + later)
     }
 
@@ -180,5 +201,8 @@ extension PlacementSettings {
         update = try fields.unlessNull(10, as: Schedule.init) ?? Schedule()
         guard let bytes = fields[11]?.asBytes else { return }
         sites = try CBOR(canonical: bytes).asArray?.compactMap(Site.init) ?? []
+        guard let stated = fields[12]?.asBytes else { return }
+        let times: [UInt64] = try CBOR(canonical: stated).asArray?.compactMap(\.asUnsigned) ?? []
+        for index in stride(from: 1, to: times.count, by: 2) { claims[times[index - 1]] = times[index] }
     }
 }

@@ -7,22 +7,25 @@ package enum GatewayPlan {
     /// Nil where nothing is published.
     ///
     /// - Parameters:
-    ///   - specs: of two that want one port, the first gets it.
-    ///   - current: the config in force. A workload that has a port there keeps it, whatever its place in `specs`.
+    ///   - specs: of two that want one port the older claim gets it, and else the first.
+    ///   - sites: the settings of workloads that may have sites. An older site keeps its port.
+    ///   - current: the config in force. A workload that has a port there keeps it against an equally old claim.
     package static func configuration(
-        for specs: [WorkloadSpec], after current: WorkloadConfiguration?
+        for specs: [WorkloadSpec], beside sites: [PlacementSettings] = [],
+        after current: WorkloadConfiguration?
     ) -> WorkloadConfiguration? {
         let held = current?.publish ?? []
-        var (kept, others): ([Publication], [Publication]) = ([], [])
-        for line in specs.flatMap(\.gatewayLines) {
-            if held.contains(where: { $0.callee == line.callee && $0.hasSocket(of: line) }) {
-                kept.append(line)
-            } else {
-                others.append(line)
+        var claims: [(time: UInt64, rank: Int, line: Publication)] = []
+        for spec in specs {
+            for line in spec.gatewayLines {
+                let time: UInt64 = spec.placement.time(of: .published(line.port))
+                guard !sites.contains(where: { $0.siteTime(at: line.port) ?? .max < time }) else { continue }
+                let isHeld: Bool = held.contains { $0.callee == line.callee && $0.hasSocket(of: line) }
+                claims.append((time, isHeld ? 0 : 1, line))
             }
         }
         var gateway = WorkloadConfiguration(workload: .gateway)
-        for line in kept + others
+        for line in claims.sorted(by: { ($0.time, $0.rank) < ($1.time, $1.rank) }).map(\.line)
         where gateway.publish.count < Limits.configurationListMaximum
             && !gateway.publish.contains(where: line.collides)
         {

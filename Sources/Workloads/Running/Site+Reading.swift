@@ -42,6 +42,10 @@ extension Site {
             throw ConfigurationError(
                 "the names of one site have different paths", fix: "write an entry for each path")
         }
+        if plainNames.isSuperset(of: names) {
+            if authority.isEmpty, !names.isEmpty { authority = "none" }
+            plainNames = []
+        }
         if let place = places.first, !place.isEmpty { path = place }
         if let error = contradiction { throw error }
     }
@@ -53,7 +57,11 @@ extension Site {
             rest = rest.dropFirst(8)
         } else if rest.lowercased().hasPrefix("http://") {
             rest = rest.dropFirst(7)
-            authority = "none"
+        }
+        guard !["true", "false", "yes", "no", "on", "off"].contains(text.lowercased()) else {
+            throw ConfigurationError(
+                "\"\(text)\" is no name of a site",
+                fix: "write its name, such as app.example.com, or none for no site")
         }
         let host = rest.prefix { $0 != "/" }
         var name = host.lowercased()
@@ -76,6 +84,7 @@ extension Site {
                     : "write it in Punycode, xn--…")
         }
         names.append(name)
+        if text.lowercased().hasPrefix("http://") { plainNames.insert(name) }
         return try Site.path(String(rest.dropFirst(host.count)))
     }
 
@@ -183,7 +192,7 @@ extension Site {
             return ConfigurationError(
                 "\(key) is for a DNS provider, and the site has none", fix: "add dns: PROVIDER")
         }
-        if names.contains("*"), !isPlainHTTP {
+        if names.contains("*"), !isPlainHTTP, !plainNames.contains("*") {
             return ConfigurationError(
                 "no certificate is valid for every name", fix: "write http://*, or a name")
         }

@@ -18,6 +18,8 @@ package struct Site: Hashable, Sendable {
 
     /// In lower case. `*.example.com` matches one label; `*` matches every name, by plain HTTP.
     package var names: [String] = []
+    /// Those written with `http://`, where others aren't. `byScheme` gives them a site of their own before any order has them.
+    package var plainNames: Set<String> = []
     /// Without a last slash; empty for the whole site.
     package var path = ""
     /// Whether the path matches itself alone, and nothing below it.
@@ -60,6 +62,7 @@ package struct Site: Hashable, Sendable {
     ]
 
     package func issuer(of name: String) -> Issuer {
+        if plainNames.contains(name) { return .none }
         if files["certificate"] != nil { return .files }
         switch authority {
         case "none": return .none
@@ -70,6 +73,20 @@ package struct Site: Hashable, Sendable {
             return isPrivate ? .own : .acme(Site.letsEncrypt)
         default: return .acme(authority)
         }
+    }
+
+    /// A site for the names with HTTPS, and one with the same guards for those without.
+    package var byScheme: [Site] {
+        guard !plainNames.isEmpty else { return [self] }
+        var secure: Site = self
+        secure.plainNames = []
+        var plain: Site = secure
+        secure.names.removeAll(where: plainNames.contains)
+        plain.names.removeAll { !plainNames.contains($0) }
+        (plain.authority, plain.dns, plain.resolver, plain.files, plain.variables) = (
+            "none", "", "", [:], [:]
+        )
+        return [secure, plain]
     }
 
     /// The workload and port of `login`.
@@ -102,7 +119,9 @@ extension Site {
             ("login", login), ("authority", authority), ("email", email), ("dns", dns),
             ("resolver", resolver),
         ]
-        var all = names.map { ("name", $0) } + single.filter { !$0.1.isEmpty }
+        var all =
+            names.map { ("name", plainNames.contains($0) ? "http://" + $0 : $0) }
+            + single.filter { !$0.1.isEmpty }
         all += from.map { ("from", $0.description) } + passwords.map { ("password", $0) }
         all += allowed.map { ("allow", $0) }
         for pairs in [files, variables] { all += pairs.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }

@@ -40,6 +40,7 @@ extension WorkloadSpec {
         (open.placement.home, open.placement.update, open.placement.data) = (
             placement.home, placement.update, placement.data
         )
+        open.placement.claims = placement.claims
         open.placement.data.backup = nil
         open.placement.data.exceptions = DataSettings.Exceptions()
         // The host that keeps the backups needn't be one that may run the workload.

@@ -161,4 +161,14 @@ struct AlertLedgerTests {
         ]
         try Mutations.check("history-and-alerts", of: [Self.property], from: seeds)
     }
+
+    @Test("pauses grow after refusals and follow Retry-After, and stay short during an outage")
+    func pauses() {
+        func pause(_ failure: DeliveryFailure, _ failures: UInt64, retryAfter: Int? = nil) -> Double {
+            DeliveryFailure.read(exitCode: failure.exitCode(retryAfter: retryAfter), failures: failures).pause
+                .seconds
+        }
+        #expect([1, 5, 99].map { pause(.login, $0) } == [2, 32, 4_096] && pause(.unreachable, 99) == 5)
+        #expect([1, 120, 128, 1 << 40].map { pause(.refused, 1, retryAfter: $0) } == [2, 128, 128, 4_096])
+    }
 }

@@ -1,3 +1,4 @@
+import AgentLogic
 import Applications
 import Identity
 import Primitives
@@ -48,6 +49,7 @@ import Workloads
             ("{name: a.org, dns: exec}", "other than exec"),
             ("{name: a.org, dns: ovh, LD_PRELOAD: /x}", "files of the hosts"),
             ("{name: a.org, dns: ovh, OVH_KEY_FILE: /x}", "files of the hosts"), ("bücher.de", "Punycode"),
+            ("false", "none for no site"),
         ])
     func refused(_ text: String, _ reason: String) throws {
         let failure = #expect(throws: ConfigurationFailure.self) { try compiled(text) }
@@ -166,5 +168,31 @@ import Workloads
             "[INFO] …\n[a.org] acme: error: 429 :: urn:ietf:params:acme:error:\(type) :: the detail\n"
         ).what
         #expect(what.contains(words) && what.hasSuffix("(the detail)"))
+    }
+
+    @Test(
+        "lego's version, a provider that its build lacks, and the authority's time for the next try are read")
+    func lego() throws {
+        let versions = ["dev", "4.35.1", "v5.3.1", "5.0.0+dev"].map { "lego version \($0) linux/amd64\n" }
+        #expect(versions.map(CertificateOrder.isFifth) == [false, false, true, true])
+        let order = try #require(
+            CertificateOrder("a.org", in: SitePlan([try route("a", "{name: a.org, dns: cloudflare}")])))
+        #expect(
+            order.failure("2026/12/29 10:00:00 unrecognized DNS provider: cloudflare\n").fix.contains(
+                "MESH_LEGO"))
+        let now = try #require(WallClock.seconds(rfc3339: "2026-12-29T10:00:00Z"))
+        let said = "too many failed authorizations, retry after 2026-12-29 11:30:00 UTC: see the limits"
+        #expect(CertificateOrder.retryTime(in: said, at: now) == now + 5_400)
+        #expect(CertificateOrder.retryTime(in: "retry after a while", at: now) == nil)
+    }
+
+    @Test("plain names in hosts are alternatives, and all other entries hold together")
+    func hosts() throws {
+        func hosts(_ list: String) throws -> [String] {
+            let conditions = try compiled("none\nhosts: \(list)").placement.conditions
+            return ["a", "b", "c"].filter { host in conditions.allSatisfy { $0.isMet(by: host) } }
+        }
+        #expect(
+            try ["[a, b]", "[a, '!b', b]", "[host=a, b]", "c"].map(hosts) == [["a", "b"], ["a"], [], ["c"]])
     }
 }

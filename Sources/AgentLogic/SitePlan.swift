@@ -1,7 +1,5 @@
 // The sites that a host serves, from all standing orders, and the certificates that they need.
 
-import HostClient
-import HostSupport
 import Identity
 import Placement
 import Primitives
@@ -13,23 +11,50 @@ package struct SitePlan {
         package let scope: OrderScope
         package var site: Site
 
-        package init(workload: WorkloadName, scope: OrderScope, site: Site) {
+        /// The order's `claims`; nil for a route that isn't applied yet, and so is the youngest.
+        package var claims: [UInt64: UInt64]?
+
+        package init(workload: WorkloadName, scope: OrderScope, site: Site, claims: [UInt64: UInt64]? = nil) {
             self.workload = workload
             self.scope = scope
             self.site = site
+            self.claims = claims
+        }
+
+        package static func all(
+            of workload: WorkloadName, _ placement: PlacementSettings, in scope: OrderScope
+        ) -> [Route] {
+            placement.sites.map {
+                Route(workload: workload, scope: scope, site: $0, claims: placement.claims)
+            }
+        }
+
+        /// Changes with all that the server is told of it.
+        package var id: String {
+            String(CBOR.array([.text(workload.description), site.item]).shortHash, radix: 16)
+        }
+
+        func time(of claim: Claim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
+
+        /// A route for each age among its names. A name is as old as its youngest claim, since a change of ports is a new one.
+        fileprivate var byAge: [(time: UInt64, route: Route)] {
+            let ports: UInt64 = site.ports.map { time(of: .sitePort($0)) }.max() ?? 0
+            return Dictionary(grouping: site.names) { max(ports, time(of: site.claim(as: $0))) }.map {
+                time, names in
+                var part: Route = self
+                part.site.names = names
+                return (time, part)
+            }
         }
 
         package var call: WorkloadConfiguration.Call { .init(target: workload, port: site.port ?? 80) }
         package var login: WorkloadConfiguration.Call? { site.loginCall(in: workload.namespace) }
-        var isPlain: Bool { site.authority == "none" }
+        package var isPlain: Bool { site.authority == "none" }
 
         /// The ports of the host that it is served at.
-        var ports: [ServicePort] {
-            let secure = [ServicePort(site.httpsPort, .tcp), ServicePort(site.httpsPort, .udp)]
-            return (isPlain ? [] : secure) + [ServicePort(site.httpPort, .tcp)]
-        }
+        package var ports: [ServicePort] { site.ports }
 
-        func address(of name: String) -> String {
+        package func address(of name: String) -> String {
             let port = isPlain ? site.httpPort : site.httpsPort
             return (isPlain ? "http://" : "https://") + name
                 + (port == (isPlain ? 80 : 443) ? "" : ":\(port)") + site.path
@@ -41,19 +66,19 @@ package struct SitePlan {
         package let workload: WorkloadName
         package let site: Site
         package let other: WorkloadName
-        package let failure: CommandError
+        package let failure: ConfigurationError
     }
 
-    private(set) var routes: [Route] = []
+    package private(set) var routes: [Route] = []
     package private(set) var conflicts: [Conflict] = []
     /// Closed sites, and guarded ones that are left out. They answer 403 at every port that other routes have opened.
-    private(set) var closures: [Route] = []
+    package private(set) var closures: [Route] = []
     /// The routes of each name. The first one says where its certificate comes from.
-    private(set) var byName: [String: [Route]] = [:]
+    package private(set) var byName: [String: [Route]] = [:]
     /// Whether any of their workloads is to run.
-    var isWanted = false
+    package var isWanted = false
     /// Hashes of the sites of each scope, those of other hosts included. They tell whether an agent has heard of a change.
-    private(set) var digests: [OrderScope: UInt64] = [:]
+    package private(set) var digests: [OrderScope: UInt64] = [:]
 
     /// - Parameter mayServe: whether this host may run a workload.
     package init(_ all: [Route], mayServe: (WorkloadName) -> Bool = { _ in true }) {
@@ -63,7 +88,9 @@ package struct SitePlan {
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.Call> = []
-        for var route in all where mayServe(route.workload) && !route.site.isClosed {
+        // The older claim holds. Equally old ones keep their order.
+        let aged = all.filter { mayServe($0.workload) && !$0.site.isClosed }.flatMap(\.byAge)
+        for var route in aged.sorted(by: { $0.time < $1.time }).map(\.route) {
             let wanted =
                 [(route.site.httpPort, false)] + (route.isPlain ? [] : [(route.site.httpsPort, true)])
             if let (port, _) = wanted.first(where: { uses[$0]?.isSecure == !$1 }),
@@ -91,13 +118,26 @@ package struct SitePlan {
         closures = all.filter(\.site.isGuarded).compactMap(closure)
     }
 
+    /// The plan without the routes of these ids. They keep their addresses, and those with a guard are closed.
+    package func without(_ ids: Set<String>) -> SitePlan {
+        guard !ids.isEmpty else { return self }
+        var plan: SitePlan = self
+        plan.routes.removeAll { ids.contains($0.id) }
+        plan.byName = [:]
+        for route in plan.routes {
+            for name in route.site.names { plan.byName[name, default: []].append(route) }
+        }
+        plan.closures += routes.filter { ids.contains($0.id) && $0.site.isGuarded }.compactMap(plan.closure)
+        return plan
+    }
+
     /// The closed route for those names of a route that it doesn't serve. Another workload that has the very same address keeps
     /// it.
     private func closure(of route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.closed)
         closure.site.names.removeAll { name in
             (byName[name] ?? []).contains { other in
-                (other.site.path, other.site.isExact) == (route.site.path, route.site.isExact)
+                other.site.claim(as: name) == route.site.claim(as: name)
                     && (other.workload != route.workload || other.site.isGuarded && !route.site.isClosed)
             }
         }
@@ -106,7 +146,7 @@ package struct SitePlan {
 
     private mutating func admits(_ route: Route, as name: String) -> Bool {
         for other in byName[name] ?? [] {
-            if (other.site.path, other.site.isExact) == (route.site.path, route.site.isExact) {
+            if other.site.claim(as: name) == route.site.claim(as: name) {
                 refuse(
                     route, other.workload, "\(name)\(route.site.path) is a site of \(other.workload) already",
                     fix: "choose another name or path, or take it away there")
@@ -127,64 +167,30 @@ package struct SitePlan {
         conflicts.append(
             Conflict(
                 workload: route.workload, site: route.site, other: other,
-                failure: CommandError(what, fix: fix)
+                failure: ConfigurationError(what, fix: fix)
             ))
     }
 
-    func issuer(of name: String) -> Site.Issuer { byName[name]?.first?.site.issuer(of: name) ?? .none }
+    package func issuer(of name: String) -> Site.Issuer {
+        byName[name]?.first?.site.issuer(of: name) ?? .none
+    }
 
     /// The name whose certificate serves this one: a wildcard of the same authority, or itself.
-    func subject(of name: String) -> String {
+    package func subject(of name: String) -> String {
         let wildcard = "*" + name.drop { $0 != "." }
         return byName[wildcard] != nil && issuer(of: wildcard) == issuer(of: name) ? wildcard : name
     }
 
     /// The names that need a certificate of an ACME authority.
-    var acmeNames: [String] {
+    package var acmeNames: [String] {
         byName.keys.filter { name in
             if case .acme = issuer(of: name) { subject(of: name) == name } else { false }
         }.sorted()
     }
 
-    var securePorts: [UInt16] { Set(routes.filter { !$0.isPlain }.map(\.site.httpsPort)).sorted() }
+    package var securePorts: [UInt16] { Set(routes.filter { !$0.isPlain }.map(\.site.httpsPort)).sorted() }
 
-    var ownAuthorityNames: [String] { byName.keys.filter { issuer(of: $0) == .own }.sorted() }
+    package var ownAuthorityNames: [String] { byName.keys.filter { issuer(of: $0) == .own }.sorted() }
 
-    func digest(_ scope: OrderScope) -> String { digests[scope].map { String($0, radix: 16) } ?? "" }
-}
-
-extension SitePlan {
-    /// Builds the plan from the runner's orders.
-    init(_ runner: RunnerClient) throws {
-        let (routes, isWanted) = try SitePlan.standing(runner)
-        let own = HostPeer.own(runner.paths)
-        self.init(routes) { own?.mayRun([$0.description]) ?? true }
-        self.isWanted = isWanted
-    }
-
-    /// The domain's routes come first. Each scope is sorted by workload name.
-    package static func standing(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
-        var routes = [Route]()
-        var isWanted = false
-        for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {
-            for work in try hosts.placed().works where !work.placement.sites.isEmpty {
-                routes += work.placement.sites.map {
-                    Route(workload: work.workload, scope: hosts.scope, site: $0)
-                }
-                if try !isWanted && (work.isWanted || hosts.order(of: work.workload)?.isPause == true) {
-                    isWanted = true
-                }
-            }
-        }
-        return (routes, isWanted)
-    }
-}
-
-extension MeshPaths {
-    var sitesDirectory: String { state + "/sites" }
-}
-
-extension HostPeer {
-    /// Whether it may have the keys that are valid for every name.
-    package var mayRunEverything: Bool { runs.contains(.everything) }
+    package func digest(_ scope: OrderScope) -> String { digests[scope].map { String($0, radix: 16) } ?? "" }
 }

@@ -1,0 +1,52 @@
+// Refuses a port or an address that a standing order has, before anything is changed.
+
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+enum ClaimChecks {
+    /// `SitePlan` finds the conflicts between sites that this host can read.
+    static func refuse(_ applied: [AppliedWorkload], _ runner: RunnerClient) throws {
+        let names = Set(applied.map(\.spec.workload))
+        let works: [PlacedList.Work] = try [DomainHosts(runner), DomainHosts(own: runner)].compactMap { $0 }
+            .flatMap { try $0.placed().works }
+        let others: [PlacedList.Work] = works.filter { !names.contains($0.workload) }
+        for workload in applied {
+            let name: WorkloadName = workload.spec.workload
+            let own: PlacedList.Work? = works.first { $0.workload == name }
+            for line in workload.configuration.publish {
+                guard
+                    let site = others.first(where: {
+                        $0.isWanted && $0.placement.siteTime(at: line.port) != nil
+                    }),
+                    own?.isWanted != true || !publishes(name, line.port, runner.paths)
+                else { continue }
+                throw CommandError(
+                    "\(name): port \(line.port) serves the site \(site.placement.sites.first.map { $0.names[0] + " " } ?? "")of \(site.workload); nothing was changed",
+                    fix: "give it a site in place of the port, or publish another port", exitCode: 2)
+            }
+            for site in workload.spec.placement.sites where !site.isClosed {
+                for address in site.names {
+                    let key: UInt64 = site.claim(as: address).key
+                    guard
+                        let owner = others.first(where: {
+                            $0.placement.sites.isEmpty && $0.placement.claims[key] != nil
+                        }),
+                        own?.placement.claims[key] ?? .max >= owner.placement.claims[key] ?? 0
+                    else { continue }
+                    throw CommandError(
+                        "\(name): \(address)\(site.path) is a site of \(owner.workload) already",
+                        fix: "choose another name or path", exitCode: 2)
+                }
+            }
+        }
+    }
+
+    private static func publishes(_ name: WorkloadName, _ port: ServicePort, _ paths: MeshPaths) -> Bool {
+        guard let spec = StoredOrders.spec(of: name, in: paths) else { return false }
+        return (spec.published + (spec.typed?.publish ?? [])).contains { $0.port == port }
+    }
+}

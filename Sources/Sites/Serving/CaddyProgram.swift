@@ -1,0 +1,51 @@
+// The installed Caddy, as a program that is asked about itself and about configs.
+
+import AgentLogic
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+struct CaddyProgram {
+    let path: String
+    /// Changes with each upgrade of its package.
+    let build: String
+    /// Whether it can keep websockets open through a reload, as from 2.7 on.
+    let keepsStreams: Bool
+
+    /// - Parameter former: spares the question for the version, where the build is the same.
+    init?(after former: CaddyProgram?) {
+        guard let path = SiteTool.caddy.path else { return nil }
+        self.path = path
+        build = FileStatus(path).map { "\(path) \($0.size) \($0.modified)" } ?? ""
+        if let former, former.build == build {
+            keepsStreams = former.keepsStreams
+            return
+        }
+        let version = String(decoding: (try? ToolRun.run([path, "version"]).output) ?? [], as: UTF8.self)
+        let numbers: [Int] = version.split { !$0.isNumber }.prefix(2).compactMap { Int($0) }
+        keepsStreams = !numbers.lexicographicallyPrecedes([2, 7])
+    }
+
+    /// Caddy's reason against the config of a plan; nil where it takes that.
+    func refusal(of plan: SitePlan, _ paths: MeshPaths) -> String? {
+        do {
+            let scratch = try ScratchDirectory(paths)
+            let configuration = CaddyConfiguration(
+                plan: plan, certificates: [], thumbprint: nil, keepsStreams: keepsStreams)
+            let file: String = try scratch.write(configuration.json().description, to: "caddy.json")
+            let places: [String] = ["HOME", "XDG_DATA_HOME", "XDG_CONFIG_HOME"].map {
+                "\($0)=\(scratch.path)"
+            }
+            let run = try ToolRun.run(["env"] + places + [path, "validate", "--config", file])
+            withExtendedLifetime(scratch) {}
+            return run.hasSucceeded ? nil : CaddyProgram.cause(in: run.errorOutput)
+        } catch { return CommandError(error).what }
+    }
+
+    /// Caddy names each module on the way, and the cause last.
+    static func cause(in message: String) -> String {
+        let line: Substring = message.split(separator: "\n").last ?? "it ended without a message"
+        return String(line.split(separator: ": ").suffix(3).joined(separator: ": ").suffix(300))
+    }
+}

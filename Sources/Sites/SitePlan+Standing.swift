@@ -1,0 +1,42 @@
+// The sites of the standing orders, as the runner has them.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+extension SitePlan {
+    init(_ runner: RunnerClient) throws {
+        let (routes, isWanted) = try SitePlan.standing(runner)
+        let own = HostPeer.own(runner.paths)
+        self.init(routes) { own?.mayRun([$0.description]) ?? true }
+        self.isWanted = isWanted
+    }
+
+    /// The domain's routes come first. Each scope is sorted by workload name.
+    package static func standing(_ runner: RunnerClient) throws -> (routes: [Route], isWanted: Bool) {
+        var routes = [Route]()
+        var isWanted = false
+        for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {
+            for work in try hosts.placed().works where !work.placement.sites.isEmpty {
+                routes += Route.all(of: work.workload, work.placement, in: hosts.scope)
+                if try !isWanted && (work.isWanted || hosts.order(of: work.workload)?.isPause == true) {
+                    isWanted = true
+                }
+            }
+        }
+        return (routes, isWanted)
+    }
+}
+
+extension MeshPaths {
+    var sitesDirectory: String { state + "/sites" }
+}
+
+extension HostPeer {
+    /// Whether it may have the keys that are valid for every name.
+    package var mayRunEverything: Bool { runs.contains(.everything) }
+}

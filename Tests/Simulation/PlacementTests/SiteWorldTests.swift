@@ -1,0 +1,99 @@
+import AgentLogic
+import Identity
+import Placement
+import Primitives
+import Testing
+import Workloads
+
+@testable import Simulator
+
+/// The first project's sites, while projects whose names sort before it apply anything, on hosts that are cut off and lose power.
+@Suite struct SiteWorldTests {
+    private static func site(_ text: String, _ fields: (key: String, text: String)...) -> Site {
+        try! Site(fields: [("name", text), ("port", "80")] + fields)
+    }
+
+    private static let choices: [Site] = [
+        site("shop.test"), site("shop.test/ADMIN"), site("shop.test/x", ("https", "8443")),
+        site("other.test"),
+        site("other.test/admin", ("password", "bad:x")), site("other.test/admin", ("from", "10.0.0.1")),
+        site("new.test", ("https", "8443")), site("plain.test", ("http", "443"), ("https", "80")),
+        site("shop.test/y", ("password", "bad:x")),
+    ]
+
+    @Test(
+        "the older claim holds on every host, a bad site fails alone, and a guard closes",
+        arguments: 1...UInt64(20))
+    func seeds(_ seed: UInt64) throws {
+        let world = DomainWorld(DomainScenario(copies: 1, steps: [], seed: seed), nil, isTraced: false)
+        defer { world.end() }
+        world.begin()
+        let first = try WorkloadName(namespace: "z", name: "web")
+        let own = [Self.site("shop.test"), Self.site("shop.test/admin", ("password", "ann:x"))]
+        world.apply(first, sites: own, published: [], on: world.hosts[0])
+        world.run(seconds: 5)
+        var fronts = world.hosts.map { _ in DomainFront() }
+        func tend() {
+            for host in world.hosts where world.isHeard(host) {
+                world.tend(&fronts[host.index], on: host)
+                let front = fronts[host.index]
+                #expect(front.served.routes.filter { $0.workload == first }.map(\.site) == own)
+                #expect(own[0].ports.allSatisfy(front.ports.contains) && !front.cut.contains(first))
+                #expect(front.gateway?.publish.contains { front.ports.contains($0.port) } != true)
+                #expect(!front.served.routes.contains { $0.site.path == "/ADMIN" })
+                let guarded = host.memory.store.orders.values.compactMap(\.spec).flatMap(\.placement.sites)
+                    .filter(\.isGuarded)
+                for site in guarded {
+                    #expect(
+                        (front.served.routes + front.served.closures).contains {
+                            $0.site.isGuarded && $0.site.path == site.path
+                        })
+                }
+            }
+        }
+        for _ in 0..<30 {
+            let host = world.hosts[world.number(below: world.hosts.count)]
+            let name = try WorkloadName(namespace: "p\(world.number(below: 3))", name: "web")
+            let ports = ["443:80", "8443:80", "7000:80"].filter { _ in world.number(below: 4) == 0 }
+            switch world.number(below: 8) {
+            case 0: host.side = 1 - host.side
+            case 1 where host.isUp:
+                world.kill(host, seconds: 2)
+                fronts[host.index] = DomainFront()
+            case 2: try? world.send(.remove(name), from: host)
+            default:
+                let sites = Self.choices.filter { _ in world.number(below: 4) == 0 }
+                world.apply(
+                    name, sites: sites, published: try ports.map { try Publication(parsing: $0) }, on: host)
+            }
+            world.run(seconds: 1)
+            tend()
+        }
+        for host in world.hosts { host.side = 0 }
+        world.run(seconds: 20)
+        tend()
+        #expect(Set(fronts.map { $0.served.routes.map(\.id) }).count == 1)
+        #expect(Set(fronts.map(\.ports)).count == 1 && Set(fronts.map(\.gateway?.publish)).count == 1)
+    }
+
+    @Test("only a change that may shut a client out cuts the program's connections")
+    func withdrawals() throws {
+        let name = try WorkloadName(namespace: "p", name: "web")
+        let (wide, ann) = (Self.site("a.test"), Self.site("a.test", ("password", "ann:x")))
+        let both = Self.site("a.test", ("password", "ann:x"), ("password", "bob:x"))
+        let below = Self.site("a.test/admin", ("from", "10.0.0.1"))
+        for (before, after, isCut) in [
+            ([wide], [ann], true), ([ann], [wide], false), ([ann], [both], false), ([both], [ann], true),
+            ([wide], [], true),
+            ([wide], [wide, below], true), ([wide, below], [wide, below, Self.site("b.test")], false),
+        ] {
+            var controller = SiteController()
+            let plans = [before, after].map {
+                SitePlan($0.map { .init(workload: name, scope: .host, site: $0) })
+            }
+            #expect(
+                controller.noteLoaded(plans[0]).isEmpty && controller.noteLoaded(plans[1]).isEmpty != isCut,
+                "\(before) \(after)")
+        }
+    }
+}
