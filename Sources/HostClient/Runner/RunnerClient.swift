@@ -10,19 +10,32 @@ import Workloads
 package final class RunnerClient {
     /// The paths as of when the runner serves: its first start may have moved the runtime directory (`MeshPaths`).
     package let paths: MeshPaths
-    private let connection: FrameConnection
+    /// Nil after `hangUp`.
+    private var line: Line?
     /// Cached answers, by request; nil while each request goes to the runner.
     private var answers: [[UInt8]: RunnerAnswer]?
 
+    private final class Line {
+        let connection: FrameConnection
+
+        init?(_ paths: MeshPaths) throws(CommandError) {
+            guard
+                let connection = try FrameConnection(
+                    paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)
+            else { return nil }
+            self.connection = connection
+        }
+    }
+
     /// Nil where no runner runs.
     package init?(_ paths: MeshPaths) throws(CommandError) {
-        guard
-            let connection = try FrameConnection(
-                paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)
-        else { return nil }
-        self.connection = connection
+        guard let line = try Line(paths) else { return nil }
+        self.line = line
         self.paths = paths
     }
+
+    /// The runner takes few clients at once, so a command that lasts gives its place up. The next request connects again.
+    package func hangUp() { line = nil }
 
     /// Neither this process nor its children start a runner from now on: an open page must not start one that was stopped.
     package static func forbidStart() { setenv(noStartName, "1", 1) }
@@ -44,11 +57,11 @@ package final class RunnerClient {
 
     /// Nil where no runner runs. A runner of an earlier release is ended first; its programs go on, and the next one finds them.
     private static func current(_ paths: MeshPaths) throws(CommandError) -> RunnerClient? {
-        guard let client = try RunnerClient(paths) else { return nil }
-        let process = client.connection.peer
-        client.connection.send(RunnerRequest.own(.orderAfter("~")).encoded())
+        guard let client = try RunnerClient(paths), let line = client.line else { return nil }
+        let process = line.connection.peer
+        line.connection.send(RunnerRequest.own(.orderAfter("~")).encoded())
         // An earlier release's runner hangs up at a request that it doesn't know.
-        guard client.connection.receive(within: 30) == .end else { return client }
+        guard line.connection.receive(within: 30) == .end else { return client }
         guard let process, let again = try RunnerClient(paths), (try? again.list()) != nil else { return nil }
         kill(process, SIGTERM)
         for _ in 0..<1_000 where FileStatus(paths.runnerSocket) != nil && kill(process, 0) == 0 {
@@ -89,8 +102,9 @@ package final class RunnerClient {
     package func ask(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
         let bytes = request.encoded()
         if let answer = answers?[bytes] { return answer }
-        connection.send(bytes)
-        guard case .frame(let body) = connection.receive(within: 30),
+        if line == nil { line = try Line(paths) }
+        line?.connection.send(bytes)
+        guard case .frame(let body)? = line?.connection.receive(within: 30),
             let answer = try? RunnerAnswer(canonical: body)
         else {
             throw CommandError(

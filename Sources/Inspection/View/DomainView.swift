@@ -151,6 +151,7 @@ package struct DomainView {
     ///
     /// - Parameter lasts: hosts that are silent now are called, too, once they are back.
     package func call(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
+        if lasts { domain?.runner.hangUp() }
         let silent = known.filter {
             lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
         }.map(\.hostStatus.host)

@@ -1,4 +1,4 @@
-// An agent that serves many streams still serves vital work. `MESH_TEST_LONG=1`: 500 streams in place of 40.
+// An agent that serves many streams still serves vital work. `MESH_TEST_LONG=1`: 500 streams in place of 70.
 
 import Foundation
 import Testing
@@ -7,7 +7,7 @@ import Testing
 struct CrowdedAgentTests {
     @Test("followed logs keep neither a shell nor a copy from a host")
     func followedLogs() async throws {
-        let count = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] == nil ? 40 : 500
+        let count = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] == nil ? 70 : 500
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b) = (hosts[0], hosts[1])
             let site = try await DataHosts(hosts)
@@ -30,12 +30,13 @@ struct CrowdedAgentTests {
             let alone = try await work()
             try await site.shell(a, "mkdir out")
             let follow =
-                "for n in $(seq \(count)); do mesh logs -f p/loud >out/$n 2>&1 & sleep 0.05; done; wait"
+                "for n in $(seq \(count)); do mesh logs -f p/loud >out/$n 2>&1 & until [ -s out/$n ]; do sleep 0.02; done; done; wait"
             _ = try a.start(["sh", "-c", follow], as: "logs")
             try await eventually("all streams", within: .seconds(300)) {
                 try await Task.sleep(for: .seconds(1))
-                return try await site.shell(a, "grep -l hello out/* | wc -l") == "\(count)"
+                return try await site.shell(a, "find out -size +0 -type f | wc -l") == "\(count)"
             }
+            #expect(try await site.shell(a, "sort -u out/*") == "hello")
             print(
                 "streams: two shells and a copy take \(alone) alone, and \(try await work()) beside \(count)")
             for host in [a, b] { await host.stopHard() }
