@@ -67,7 +67,9 @@ final class DomainLogs {
                 usleep(50_000)
                 continue
             }
-            receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: 50)
+            // Other hosts' lines end the wait, so only this host's own logs and held lines need a short one.
+            let isIdle: Bool = !isHeld && own?.origins.isEmpty != false
+            receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: isIdle ? 500 : 50)
         }
         if own?.hasMissed == true || streams.contains(where: \.hasMissed) {
             try output([], "mesh: some output was gone before it could be read\n")

@@ -90,7 +90,7 @@ package final class HostLogs {
     }
 
     package func serve(send: ([UInt8]) throws -> Void, pause: (_ milliseconds: Int) throws -> Void) throws {
-        var (told, pausesAt, hasSent) = (0, 0, false)
+        var (told, pausesAt, hasSent, sentAt) = (0, 0, false, monotonicMilliseconds())
         while true {
             let isWritten = isWritten
             let time = WallTime.current().rfc3339
@@ -100,7 +100,7 @@ package final class HostLogs {
             told = origins.count
             while let batch = batch() {
                 try send(batch)
-                hasSent = true
+                (hasSent, sentAt) = (true, monotonicMilliseconds())
             }
             if hasSent || monotonicMilliseconds() >= pausesAt {
                 let state = JSON.object([
@@ -111,7 +111,8 @@ package final class HostLogs {
                 hasSent = false
             }
             guard selection.follows else { return }
-            try pause(50)
+            // A host may serve hundreds of quiet logs. Their pause is shorter than the time that the reader holds a line.
+            try pause(monotonicMilliseconds() - sentAt > 2_000 ? 200 : 50)
             wake()
         }
     }
