@@ -49,7 +49,7 @@ struct SharedSiteTests {
                 done.append(1); due = max(due + 0.05, time.time() - 1); time.sleep(max(0, due - time.time()))
         def stream(host):
             link = connect(host, 'shop.test'); link.request('GET', '/events'); answer = link.getresponse()
-            print('streams', flush=True)
+            os.write(1, b'streams\\n')
             try:
                 while not os.path.exists('over'): assert answer.readline()
             except Exception as error: print('lost the stream of', host, repr(error), flush=True)
@@ -58,7 +58,7 @@ struct SharedSiteTests {
             lines = link.sock.makefile('rb'); assert b' 101 ' in lines.readline()
             while not os.path.exists('over') and lines.readline(): pass
             if not os.path.exists('over'): print('lost the websocket of', host, flush=True)
-            else: print('kept the websocket of', host, file=sys.stderr)
+            else: os.write(2, f'kept the websocket of {host}\\n'.encode())
         def intrude(host):
             while not os.path.exists('over'):
                 for name, port in [('shop.test', 443)] + [('other.test', port) for port in (443, 444, 8443)]:
