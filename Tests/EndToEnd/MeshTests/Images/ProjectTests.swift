@@ -110,7 +110,7 @@ struct ProjectTests {
             try await addImage(mesh)
             try await apply(mesh, "s", "services: {w: {image: box, command: say w, scale: 2}}")
             try await answers(mesh, "w-2", "exec", "s/w.2", "hostname")
-            try await answers(mesh, "w", "exec", "w", "hostname")
+            try await answers(mesh, "w-1", "exec", "w", "hostname")
             let before = try await launchers(mesh)
             let restarted = try await mesh.host("mesh", "restart", "s/w.2")
             let after = try await launchers(mesh)
