@@ -3,10 +3,11 @@
 //
 // Theory of operation
 //
-//   It listens as `mesh/agent-HOST`, and compares the orders with this host's volumes every two seconds. Each connection
-//   and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
+//   It listens as `mesh/agent-HOST`, and compares the orders with this host's volumes when the runner's state changes, or
+//   a job ends or is due. Each connection and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
 
 import AgentLogic
+import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -20,6 +21,7 @@ import Workloads
 final class HostAgent {
     /// A hidden subcommand.
     static let subcommand = "host-agent"
+    /// The shortest time between two looks.
     private static let lookMilliseconds = 2_000
 
     private enum JobKey: Hashable {
@@ -33,7 +35,12 @@ final class HostAgent {
     private var socket: HostSocket?
     private let caller = SharedCaller(.current())
     private var schedule = JobSchedule<JobKey>()
-    private var jobs: [pid_t: JobKey] = [:]
+    /// The time of the last look, by the schedule's clock.
+    private var scheduledAt = MonotonicTime.current()
+    /// Each with a descriptor that has input once the job has ended.
+    private var jobs: [pid_t: (key: JobKey, end: Int32)] = [:]
+    private var watch: RevisionWatch?
+    private var pace = LookPace(at: monotonicMilliseconds())
     private var connections: Set<pid_t> = []
     private let slots = RequestSlots()
     private var controller = VolumeController()
@@ -52,9 +59,11 @@ final class HostAgent {
     }
 
     private func serve() throws {
-        var nextCheckAt = 0
+        var (lookedAt, nextCheckAt) = (0, 0)
         while true {
-            var polled = (descriptors + [caller.requests]).map(Poll.Source.input)
+            let sources: [Int32] =
+                descriptors + [caller.requests, watch?.descriptor ?? -1] + jobs.values.map(\.end)
+            var polled = sources.map(Poll.Source.input)
             Poll.wait(for: &polled, milliseconds: max(0, nextCheckAt - monotonicMilliseconds()))
             guard !polled[1].isReady else {
                 throw CommandError("mesh/agent-\(host) has ended", fix: "it is started again")
@@ -62,17 +71,32 @@ final class HostAgent {
             reap()
             if polled[0].isReady { accept() }
             if polled[2].isReady { caller.serveRequest() }
+            if polled[3].isReady, watch?.waitForChange(milliseconds: 0) == true {
+                pace.noteChange(at: monotonicMilliseconds())
+            }
+            nextCheckAt = min(nextCheckAt, nextLook(after: lookedAt))
             guard monotonicMilliseconds() >= nextCheckAt else { continue }
-            nextCheckAt = monotonicMilliseconds() + HostAgent.lookMilliseconds
+            (lookedAt, scheduledAt) = (monotonicMilliseconds(), .current())
+            if watch?.isOpen != true { watch = RevisionWatch(paths) }
             _ = socket?.launch.drainStandardError()
             caller.releaseIfStale()
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
-            do { try reconcile() } catch { HostAgent.log("volumes", error) }
-            if controller.isTakeoverPending || socket == nil && !host.isEmpty {
-                nextCheckAt -= HostAgent.lookMilliseconds * 3 / 4
+            do { try reconcile() } catch {
+                HostAgent.log("volumes", error)
+                pace.noteChange(at: lookedAt)
             }
+            nextCheckAt = nextLook(after: lookedAt)
         }
+    }
+
+    private func nextLook(after lookedAt: Int) -> Int {
+        let shortest: Int = HostAgent.lookMilliseconds
+        if controller.isTakeoverPending || socket == nil && !host.isEmpty { return lookedAt + shortest / 4 }
+        guard !controller.isWaiting, watch?.isOpen == true else { return lookedAt + shortest }
+        let untilJob: Int =
+            schedule.next(after: scheduledAt).map { Int(($0 - scheduledAt).milliseconds) + 1 } ?? .max
+        return lookedAt + max(shortest, min(untilJob, pace.pause(atLeast: shortest, at: lookedAt)))
     }
 
     // MARK: Processes
@@ -90,7 +114,8 @@ final class HostAgent {
 
     private func fork(_ subject: String, _ body: () throws -> Void) -> pid_t? {
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            for descriptor in descriptors { close(descriptor) }
+            for descriptor in descriptors + jobs.values.map(\.end) { close(descriptor) }
+            watch = nil
             caller.enterJob()
             do { try body() } catch {
                 HostAgent.log(subject, error)
@@ -111,16 +136,18 @@ final class HostAgent {
         guard let process = fork(subject, body) else {
             return schedule.end(key, hasSucceeded: false, at: .current())
         }
-        jobs[process] = key
+        jobs[process] = (key, mesh_pidfd_open(process))
     }
 
     private func reap() {
         var status: Int32 = 0
         while case let child = waitpid(-1, &status, WNOHANG), child > 0 {
             connections.remove(child)
-            if let key = jobs.removeValue(forKey: child) {
-                schedule.end(key, hasSucceeded: status == 0, at: .current())
-            }
+            guard let (key, end) = jobs.removeValue(forKey: child) else { continue }
+            close(end)
+            schedule.end(key, hasSucceeded: status == 0, at: .current())
+            // A volume's job may make the next one due.
+            if case .volume = key { pace.noteChange(at: monotonicMilliseconds()) }
         }
     }
 

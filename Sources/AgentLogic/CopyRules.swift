@@ -24,6 +24,15 @@ package enum CopyRules {
         return verdict
     }
 
+    /// Whether a record names the same home, epoch and points as the copy's.
+    package static func isSame(_ record: VolumeRecord, as held: VolumeRecord) -> Bool {
+        record.source == held.source && record.epoch == held.epoch
+            && record.lineages.count == held.lineages.count
+            && held.lineages.allSatisfy { volume, own in
+                record.lineages[volume]?.id == own.id && record.lineages[volume]?.point == own.point
+            }
+    }
+
     /// The lineages of a copy that has taken an offer: the later ones, since the log goes on during a transfer.
     package static func lineages(after offer: [String: Lineage], over held: [String: Lineage])
         -> [String: Lineage]

@@ -31,6 +31,11 @@ package struct JobSchedule<Key: Hashable> {
         return true
     }
 
+    /// When the next job that has run may begin again.
+    package func next(after now: MonotonicTime) -> MonotonicTime? {
+        entries.values.filter { !$0.isRunning && $0.due > now }.map(\.due).min()
+    }
+
     package mutating func end(_ key: Key, hasSucceeded: Bool, at now: MonotonicTime) {
         guard var entry = entries[key] else { return }
         entry.isRunning = false

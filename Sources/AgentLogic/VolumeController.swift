@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The agent calls `decide` every two seconds, and starts each job that its `JobSchedule` lets run. A job that differs from all
+//   The agent calls `decide` after each change, and starts each job that its `JobSchedule` lets run. A job that differs from all
 //   earlier ones runs at once, so each has in it whatever makes it urgent. Jobs move bytes, and ask `VolumeGate` and `CopyRules`
 //   before they send, overwrite or delete. Orders only propose a home; the lease keeps a second writer out.
 
@@ -86,7 +86,7 @@ package struct VolumeController {
         }
     }
 
-    /// A little less than a minute, since the agent looks every two seconds.
+    /// A little less than a minute, so that a copy is rarely older than one.
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
     /// The interval between the turns of two hosts that could write an order.
     private static let turnSeconds: UInt64 = 4
@@ -98,6 +98,9 @@ package struct VolumeController {
     private var dueSince: [VolumeJob: MonotonicTime] = [:]
     /// Whether a takeover may be near, which is worth more frequent decisions.
     package private(set) var isTakeoverPending = false
+
+    /// Whether a job waits for its turn.
+    package var isWaiting: Bool { !dueSince.isEmpty }
 
     package init() {}
 

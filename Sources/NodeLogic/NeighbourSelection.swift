@@ -21,7 +21,7 @@ struct NeighbourSelection: Sendable {
 
     var nextDeadline: MonotonicTime? { views?.nextDeadline }
 
-    /// - Parameter linked: the hosts that are connected, and whether this one has dialled them.
+    /// - Parameter linked: the hosts that are connected, and whether this one has dialled them by its own choice.
     /// - Returns: whom to dial, and to stay connected with; nil where that is everybody.
     mutating func choose(
         among hosts: [KnownHost], linked: [String: Bool], own: String, at now: MonotonicTime

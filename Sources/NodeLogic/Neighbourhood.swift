@@ -149,8 +149,9 @@ package struct Neighbourhood: Sendable {
         for link in links.values {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
+        // All hosts have dialled the one that invited them, which would keep all those links in a large domain.
         let chosen = few.choose(
-            among: hosts, linked: linked.mapValues { !$0.isEmpty }, own: ownName, at: now)
+            among: hosts, linked: linked.mapValues { !$0.allSatisfy(seeds.contains) }, own: ownName, at: now)
         if let due = few.nextDeadline { timers.set(.review, at: max(due, now + .milliseconds(100))) }
         var addresses: [(String, MonotonicTime)] = []
         for host in hosts

@@ -8,8 +8,11 @@ struct DomainKnowledge: Sendable {
     struct KnownHost: Sendable {
         var hostStatus: HostStatus
         var beat: UInt64
-        /// When the host's heartbeat last changed, or its status was first read.
+        /// When the host's heartbeat last changed, or this host began to await it.
         var heardAt: MonotonicTime
+        /// See `HeartbeatRequests.slowdown`.
+        var slowdown: UInt64 = 1
+        var silenceLimit = Limits.hostSilenceTimeout
         /// How many of its heartbeats were heard. After some, its host status is that of its present life.
         var beats = 0
         /// The resource usage of the host's instances, from its last heartbeat.
@@ -20,9 +23,12 @@ struct DomainKnowledge: Sendable {
         var hasRestarted = false
         /// The last heartbeat of a run whose status hasn't come. It counts once that status is here.
         var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
+
+        /// When the host is taken for dead, if it is awaited and stays silent.
+        var deadline: MonotonicTime { heardAt + silenceLimit }
     }
 
-    private(set) var hosts: [String: KnownHost] = [:]
+    var hosts: [String: KnownHost] = [:]
     private(set) var specs: [WorkloadName: PlacedSpec] = [:]
     /// The workloads that have an instance on each host.
     private(set) var everywhere: Set<WorkloadName> = []
@@ -31,13 +37,29 @@ struct DomainKnowledge: Sendable {
     /// For each slot, the other hosts that have an assignment, and those that made a reservation. Dead hosts are included.
     private(set) var claimants: [Slot: [String]] = [:]
     private(set) var askers: [Slot: [String]] = [:]
-    /// The other hosts that were alive at the last decision.
-    private(set) var living: Set<String> = []
-    /// Hosts that are known from the disk, and weren't heard yet. Their assignments count for longer than those of other silent
-    /// hosts, since this host may be the one that was away.
-    private(set) var absent: Set<String> = []
+    /// The other hosts that were alive at the last decision, and those that weren't.
+    var living: Set<String> = []
+    var dead: Set<String> = []
+    /// Hosts whose assignments count though they are silent: those that are known from the disk and weren't heard yet, since this
+    /// host may be the one that was away, and those that are `held`.
+    var absent: Set<String> = []
+    /// Until when the assignments of hosts count that have fallen silent together with many others.
+    var held: [String: MonotonicTime] = [:]
     /// When a host came or went last.
-    private(set) var changedAt = MonotonicTime(nanoseconds: 0)
+    var changedAt = MonotonicTime(nanoseconds: 0)
+    /// Whether a host was added or forgotten since the last decision.
+    var areHostsChanged = false
+    /// The hosts whose silence counts. The others live until one that watches them says otherwise.
+    var awaited: Set<String> = []
+    /// The hosts that this one watches; nil for all.
+    var neighbours: Set<String>?
+    /// Hosts of earlier releases, by their last heartbeat.
+    var earlier: Set<String> = []
+    /// All other hosts in the order of the ring, from this host on; empty until it is needed.
+    var ring: [String] = []
+    var anyHeardAt = MonotonicTime(nanoseconds: 0)
+    /// The factor of the timeouts, which is above 1 while this host is late itself.
+    var slowdown: UInt64 = 1
     /// Workloads that may have open slots, because of changes since the last check.
     var doubts: Set<WorkloadName> = []
     /// Slots that were seen to serve.
@@ -80,6 +102,8 @@ struct DomainKnowledge: Sendable {
         guard let known = hosts[other.host] else {
             // Whether the host lives is known once its beat changes; until then it has the benefit of the doubt.
             hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
+            (areHostsChanged, ring) = (true, [])
+            expect(other.host, since: now)
             return index(nil, other)
         }
         guard other.isLater(than: known.hostStatus) else { return }
@@ -98,6 +122,9 @@ struct DomainKnowledge: Sendable {
         forgotten[host] = time
         guard let known = hosts[host], known.hostStatus.begun <= time else { return }
         hosts[host] = nil
+        awaited.remove(host)
+        earlier.remove(host)
+        (areHostsChanged, ring) = (true, [])
         index(known.hostStatus, HostStatus(host: host, begun: 0))
     }
 
@@ -119,85 +146,13 @@ struct DomainKnowledge: Sendable {
         doubtChanges(from: old, to: new)
     }
 
-    // MARK: Life
-
-    /// Scales a duration with the number of hosts. With many hosts heartbeats are rarer, which bounds how many a host receives
-    /// each second. All know the same hosts, and so wait for each other accordingly.
-    func paced(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
-        let most = Limits.heartbeatsPerSecond
-        return duration * max(most, UInt64(hosts.count)) / most
-    }
-
-    mutating func hear(
-        _ host: String, beat: UInt64, of run: UInt64?, _ usages: [Slot: InstanceScaler.Usage],
-        at now: MonotonicTime
-    ) -> Bool {
-        guard let known = hosts[host], known.beat != beat else { return false }
-        // Heartbeats and statuses travel apart. The assignments of a former run mustn't live on by the heartbeats of the next.
-        if let run, run != known.hostStatus.begun {
-            hosts[host]?.earlyBeat = (run, beat, now)
-            return false
-        }
-        hosts[host]?.usages = usages
-        hosts[host]?.beat = beat
-        hosts[host]?.heardAt = now
-        hosts[host]?.beats += 1
-        hosts[host]?.hasRestarted = false
-        if known.beats + 1 == DomainKnowledge.surelyLiving { noteServing(known.hostStatus) }
-        let silence = now - known.heardAt
-        let usual = paced(Limits.hostSilenceTimeout)
-        if known.beats > 0, !known.hasRestarted, silence >= usual, silence < usual * 2 {
-            hosts[host]?.falseAlarmAt = now
-        }
-        return known.beats == 0 || now >= deadline(of: known)
-    }
-
-    /// When a silent host is taken for dead. After a false alarm it has twice the time, so that a link that fails again and again
-    /// starts programs once, and not each time.
-    private func deadline(of known: KnownHost) -> MonotonicTime {
-        let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
-        return known.heardAt + paced(Limits.hostSilenceTimeout) * (isUnsteady ? 2 : 1)
-    }
-
-    private static let surelyLiving = 3
+    /// After so many heartbeats a host's status is that of its present life.
+    static let surelyLiving = 3
 
     mutating func noteServing(_ hostStatus: HostStatus) {
         for (slot, claim) in hostStatus.assignments where claim.isServing {
             if specs[slot.workload]?.isWanted == true { served.insert(slot) }
         }
-    }
-
-    func isAlive(_ host: String, at now: MonotonicTime) -> Bool {
-        guard let known = hosts[host] else { return false }
-        return now < deadline(of: known)
-    }
-
-    /// Whether this host knows of others, and has yet to hear any of them.
-    var isAlone: Bool { !absent.isEmpty && hasHeardNobody }
-    var hasHeardNobody: Bool { !hosts.isEmpty && hosts.values.allSatisfy { $0.beats == 0 } }
-
-    mutating func wakeUp(at now: MonotonicTime) { for host in hosts.keys { hosts[host]?.heardAt = now } }
-
-    /// When the next living host is taken for dead, if it stays silent.
-    var nextSilence: MonotonicTime? {
-        let next: MonotonicTime? = living.reduce(nil) { next, name in
-            .earlier(next, hosts[name].map(deadline))
-        }
-        return absent.reduce(next) { next, name in
-            .earlier(next, hosts[name].map { $0.heardAt + paced(Limits.returnDuration) })
-        }
-    }
-
-    mutating func noteLiving(at now: MonotonicTime) {
-        let living = Set(hosts.keys.filter { isAlive($0, at: now) })
-        let absent = Set(
-            hosts.filter { $0.value.beats == 0 && now - $0.value.heardAt < paced(Limits.returnDuration) }.keys
-        )
-        guard living != self.living || absent != self.absent else { return }
-        self.living = living
-        self.absent = absent
-        changedAt = now
-        doubtAll()
     }
 
     // MARK: Doubts

@@ -120,11 +120,12 @@ extension HostPlacer {
     ) -> String? {
         var passed: Set<String> = []
         if let asked = hostStatus.reservations[slot]?.host, let own = ownReservations[slot] {
-            let isPatient = now - own.madeAt < Limits.reservationTimeout
+            let deadline = own.madeAt + reservationTimeout(after: own.passed)
+            let isPatient = now < deadline
             if isPatient, knowledge.living.contains(asked), let host = knowledge.hosts[asked]?.hostStatus,
                 mayTake(slot, spec, host)
             {
-                wake(at: own.madeAt + Limits.reservationTimeout)
+                wake(at: deadline)
                 return asked
             }
             passed = isPatient ? own.passed : own.passed.union([asked])
@@ -138,8 +139,14 @@ extension HostPlacer {
         guard host != hostStatus.host else { return host }
         hostStatus.reservations[slot] = HostStatus.Reservation(host: host, epoch: epoch)
         ownReservations[slot] = OwnReservation(madeAt: now, passed: passed)
-        wake(at: now + Limits.reservationTimeout)
+        wake(at: now + reservationTimeout(after: passed))
         return host
+    }
+
+    /// A host that was passed over may only be slow, and start the slot all the same. So an overload lengthens the wait.
+    private func reservationTimeout(after passed: Set<String>) -> MonotonicTime.Duration {
+        Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(passed.count, 3))) + statusPause
+            * 2
     }
 
     /// If the workload has failed on all hosts, and runs on none, any of them tries it again.

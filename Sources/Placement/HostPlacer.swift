@@ -99,6 +99,7 @@ package struct HostPlacer: Sendable {
 
     package internal(set) var hostStatus: HostStatus
     var knowledge = DomainKnowledge()
+    var watch: HostWatch
     package var specs: [WorkloadName: PlacedSpec] { knowledge.specs }
     /// Slots of each workload that no living host has, or only one that is to hand them over.
     var openSlots: [WorkloadName: [Slot]] = [:]
@@ -143,7 +144,10 @@ package struct HostPlacer: Sendable {
     package var next: MonotonicTime? { .earlier(wakesAt, knowledge.nextSilence) }
 
     /// - Parameter begun: by the wall clock, in milliseconds.
-    package init(host: String, begun: UInt64) { hostStatus = HostStatus(host: host, begun: begun) }
+    package init(host: String, begun: UInt64) {
+        hostStatus = HostStatus(host: host, begun: begun)
+        watch = HostWatch(number: begun)
+    }
 
     // MARK: Knowledge
 
@@ -169,17 +173,26 @@ package struct HostPlacer: Sendable {
     /// - Parameters:
     ///   - run: `begun` of the sender's status, for which alone the heartbeat vouches; nil from earlier releases.
     ///   - usages: of its instances that are autoscaled.
+    ///   - requests: nil from earlier releases.
     /// - Returns: whether it was taken for dead until now, or hadn't been heard yet.
     @discardableResult
     package mutating func hear(
         _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: InstanceScaler.Usage] = [:],
-        at now: MonotonicTime
+        requests: HeartbeatRequests? = nil, at now: MonotonicTime
     ) -> Bool {
-        knowledge.hear(host, beat: beat, of: run, usages, at: now)
+        guard host != hostStatus.host else {
+            hearOwn(beat: beat, at: now)
+            return false
+        }
+        align(at: now)
+        if let requests {
+            knowledge.earlier.remove(host)
+            follow(requests, of: host, at: now)
+        } else if knowledge.hosts[host] != nil {
+            knowledge.earlier.insert(host)
+        }
+        return knowledge.hear(host, beat: beat, of: run, usages, at: now)
     }
-
-    /// The interval between two of this host's heartbeats.
-    package var heartbeatInterval: MonotonicTime.Duration { knowledge.paced(Limits.heartbeatInterval) }
 
     /// Forgets a host, unless it has restarted since `time`.
     package mutating func forget(_ host: String, before time: UInt64) {
@@ -227,11 +240,17 @@ package struct HostPlacer: Sendable {
         isAlive(host, at: now) ? nil : knowledge.hosts[host].map { now - $0.heardAt }
     }
 
+    /// The hosts that have fallen silent together with many others, so that their work waits to be replaced.
+    package var heldHosts: [String] { knowledge.held.keys.sorted() }
+
+    /// When a host came or went last.
+    package var hostsChangedAt: MonotonicTime { knowledge.changedAt }
+
     // MARK: Decisions
 
     /// Called at each heartbeat, including this host's. After a sleep it knows nothing of the others, and gives them time.
     package mutating func stayAwake(at now: MonotonicTime) {
-        if let awakeAt, now - awakeAt > knowledge.paced(Limits.placerSleepDuration) {
+        if let awakeAt, now - awakeAt > Limits.placerSleepDuration {
             knowledge.wakeUp(at: now)
             awayAt = now
         }
@@ -292,20 +311,11 @@ package struct HostPlacer: Sendable {
 }
 
 extension Limits {
-    package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
-    /// The most heartbeats that a host receives each second. With more hosts, each sends them less often.
-    package static let heartbeatsPerSecond: UInt64 = 100
-    /// A host that is silent for this long is taken for dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
-    package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
-    /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
-    static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
-    /// How long this host waits after its start to hear from the hosts that it knows from the disk.
-    package static let returnDuration = MonotonicTime.Duration.seconds(8)
     /// The time that sessions and statuses take to return after a boot or a sleep.
     static let catchUpDuration = MonotonicTime.Duration.seconds(5)
     /// After a gap this long, a placer assumes that it was asleep itself, not that the others were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
-    /// A host that was asked to take a slot, and doesn't within this time, is passed over.
+    /// A host that was asked to take a slot, and doesn't within this time, is passed over. The next one has twice as long.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
     /// A reservation stays for this long after its slot was taken, so that all hosts hear of the assignment first.
     package static let settledAskDuration = MonotonicTime.Duration.seconds(1)

@@ -79,6 +79,9 @@ package struct PressureWatch: Sendable {
 
     package init() {}
 
+    /// Whether the last reading was bad.
+    package var isRising: Bool { badSince != nil }
+
     package mutating func note(_ reading: Reading, at now: MonotonicTime) {
         let cause = reading.cause
         badSince = cause == nil ? nil : badSince ?? now

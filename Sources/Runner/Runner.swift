@@ -47,7 +47,7 @@ final class Runner {
     let files: ManagedFiles
     let launch: Launch
     let log: (String) -> Void
-    private let listener: Int32
+    let listener: Int32
     private let signals: Int32
     private let epoll = mesh_epoll_create()
     var supervisor = InstanceSupervisor()
@@ -66,10 +66,12 @@ final class Runner {
     var nodeNotice = NodeNotice()
     /// The connection of the relay to the hosts' shared state.
     var relay: UInt64?
+    var isRelayBehind = false
+    var calm = CalmWatch()
     var sources: [UInt64: Source] = [:]
     private var lastToken: UInt64 = 0
     /// Open connections, those of watchers included.
-    private var clients = 0
+    var clients = 0
     var watchers = Watchers<WatchedState>()
     var instances: InstanceSearch
     var volumeUses: VolumeUses
@@ -94,8 +96,8 @@ final class Runner {
     private var isClosing = false
     /// When an idle runner exits; nil while it manages a workload or serves a client.
     private var idleUntil: MonotonicTime?
-    /// Whether memory for work that is done has been given back.
-    private var isLean = false
+    /// When the memory for work that is done is given back; nil once it was.
+    private var leanAt: MonotonicTime?
 
     /// - Parameters:
     ///   - listener: where `mesh` asks.
@@ -138,33 +140,41 @@ final class Runner {
         recall()
         carriedVolumes = findCarriedVolumes()
         var tokens = [UInt64](repeating: 0, count: 64)
+        var due: MonotonicTime?
         while true {
-            if !isClosing {
-                clock.look(at: Now.current(), for: &supervisor)
-                startScheduled()
-                scale(at: MonotonicTime.current())
+            if !onlyBeats(before: due, at: MonotonicTime.current()) {
+                guard work() else { return }
+                due = nextTurn(at: MonotonicTime.current())
             }
-            settle()
-            if handsOverUntil != nil, !isClosing, isHandedOver(at: MonotonicTime.current()) {
-                isClosing = true
-                carryOut(supervisor.close(at: MonotonicTime.current()))
-            }
-            killLateEndings(at: MonotonicTime.current())
-            tendHistory(at: MonotonicTime.current())
-            if dismissal.current == nil {
-                hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
-            }
-            notifyWatchers()
-            if isEnding || isClosing && !supervisor.kept.values.contains(where: \.phase.isEnding) { return }
-            if isIdle(at: MonotonicTime.current()) { return }
-            let timeout = timeout()
-            // A timer's work maps megabytes of code again, which a long wait doesn't need.
-            if isLean, timeout < 0 || timeout > 5_000 { mesh_release_start_memory() }
-            let count = mesh_epoll_wait(epoll, &tokens, 64, timeout)
-            if count == 0, !isLean { mesh_release_start_memory() }
-            isLean = count == 0
+            let count = mesh_epoll_wait(epoll, &tokens, 64, timeout(until: due))
             for token in tokens.prefix(Int(max(0, count))) { take(token) }
         }
+    }
+
+    /// A turn of all that the runner does.
+    ///
+    /// - Returns: false if it is to end.
+    private func work() -> Bool {
+        if calm.hasEvent, !calm.isCalm { leanAt = MonotonicTime.current() + .seconds(5) }
+        if !isClosing {
+            clock.look(at: Now.current(), for: &supervisor)
+            startScheduled()
+            scale(at: MonotonicTime.current())
+        }
+        settle()
+        if handsOverUntil != nil, !isClosing, isHandedOver(at: MonotonicTime.current()) {
+            isClosing = true
+            carryOut(supervisor.close(at: MonotonicTime.current()))
+        }
+        killLateEndings(at: MonotonicTime.current())
+        tendHistory(at: MonotonicTime.current())
+        if dismissal.current == nil {
+            hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
+        }
+        notifyWatchers()
+        reviewCalm(at: MonotonicTime.current())
+        if isEnding || isClosing && !supervisor.kept.values.contains(where: \.phase.isEnding) { return false }
+        return !isIdle(at: MonotonicTime.current())
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
@@ -179,21 +189,31 @@ final class Runner {
         return until <= now
     }
 
-    private func timeout() -> Int32 {
-        let now = MonotonicTime.current()
-        let leanAt = isLean ? nil : now + .seconds(5)
+    /// The earliest of the timers, but for the domain's, which heartbeats put off.
+    private func nextTurn(at now: MonotonicTime) -> MonotonicTime? {
         let times = [
-            supervisor.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next,
-            idleUntil,
-            nextHistory(at: now), leanAt, hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
+            supervisor.next, nextEnding, own.next, nextScheduled(at: now), scaling.next, idleUntil,
+            nextHistory(at: now), hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
             admissions.values.compactMap(\.retryAt).min(), clock.next(for: supervisor, at: now),
         ]
-        guard let next = times.compactMap({ $0 }).min() else { return -1 }
-        let left = next - now
-        return left.nanoseconds == 0 ? 0 : Int32(clamping: left.milliseconds + 1)
+        return times.compactMap { $0 }.min()
+    }
+
+    /// The time to wait for, in milliseconds. Memory is given back before a long wait.
+    private func timeout(until due: MonotonicTime?) -> Int32 {
+        let now = MonotonicTime.current()
+        let isOver: Bool = leanAt.map { $0 <= now } ?? false
+        if isOver { leanAt = nil }
+        let retryAt: MonotonicTime? = isRelayBehind && relay != nil ? now + .milliseconds(100) : nil
+        let next = [due, placing?.next, placing?.beatsAt, leanAt, retryAt].compactMap { $0 }.min()
+        let left: MonotonicTime.Duration? = next.map { $0 - now }
+        // A timer's work maps megabytes of code again, which a long wait doesn't need.
+        if isOver || leanAt == nil && left.map({ $0 > .seconds(5) }) != false { mesh_release_start_memory() }
+        return left.map { $0.nanoseconds == 0 ? 0 : Int32(clamping: $0.milliseconds + 1) } ?? -1
     }
 
     private func take(_ token: UInt64) {
+        if token != relay { calm.hasEvent = true }
         switch sources[token] {
         case .listener?: accept()
         case .signals?:
@@ -432,54 +452,5 @@ final class Runner {
         guard let (check, tokens) = checks.removeValue(forKey: name) else { return }
         for token in tokens { sources[token] = nil }
         check.end()
-    }
-
-    // MARK: Clients
-
-    private func accept() {
-        guard let client = ClientConnection.accept(from: listener) else { return }
-        guard clients - watchers.count < Limits.runnerClientsMaximum else {
-            close(client.socket)
-            return
-        }
-        clients += 1
-        watch(client.socket, as: .client(client))
-    }
-
-    private func serve(_ asking: ClientConnection, _ token: UInt64) {
-        var client = asking
-        guard let requests = client.requests(), requests.allSatisfy({ serve($0, client, token) }) else {
-            sources[token] = nil
-            close(client.socket)
-            clients -= 1
-            watchers.remove(token)
-            if relay == token {
-                relay = nil
-                placing?.store?.leave()
-            }
-            return
-        }
-        sources[token] = .client(client)
-    }
-
-    /// False where the client doesn't take its answer.
-    private func serve(_ request: RunnerRequest, _ client: ClientConnection, _ token: UInt64) -> Bool {
-        switch request {
-        case .relay:
-            relay = token
-            placing?.enterStore()
-        case .told(let key, let value):
-            if relay == token { placing?.hear(key, value, at: MonotonicTime.current(), log) }
-        case .watch(let revision):
-            return watchers.add(token, after: revision)
-                || client.send(
-                    .refused("\(watchers.count) clients watch the runner already", fix: "try again later"))
-        default:
-            history.client = client.socket
-            // The answer may show a state that is gone by the end of this turn of the loop.
-            defer { notifyWatchers() }
-            return client.send(answer(request))
-        }
-        return true
     }
 }

@@ -16,6 +16,8 @@ import SystemIO
 import Workloads
 
 package final class SiteAgent {
+    private static let lookMilliseconds = 3_000
+
     private let paths: MeshPaths
     private var plan = SitePlan([])
     private var orderFiles: [String] = []
@@ -27,6 +29,7 @@ package final class SiteAgent {
     private var ownChange: [Int] = []
     private var status = SiteStatus()
     private var written: SiteStatus?
+    private var changes: SiteChanges
 
     /// Whether there are sites, or a server remains from former ones.
     package static func isNeeded(_ paths: MeshPaths) -> Bool {
@@ -39,6 +42,7 @@ package final class SiteAgent {
         self.paths = paths
         store = try SiteStore(paths)
         server = SiteServer(paths: paths)
+        changes = SiteChanges(paths)
     }
 
     package func run() throws {
@@ -46,6 +50,7 @@ package final class SiteAgent {
         var (seen, nextCheckAt, plansAt) = ([[Int]](), 0, 0)
         while true {
             let now = monotonicMilliseconds()
+            changes.watch([store.directory] + OrderScope.allCases.map(paths.ordersDirectory))
             let hasEnded = [peers.reap(at: now), renewal.reap(at: now)].contains(true)
             let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.directory)]
             if hasEnded || stamps != seen || now >= nextCheckAt {
@@ -59,12 +64,23 @@ package final class SiteAgent {
                 }
                 try reconcile(runner, at: now)
                 // Without sites the agent's queries would keep an idle runner alive.
-                let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : 3_000
+                let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : pause(at: now)
                 seen = stamps
                 nextCheckAt = now + pause
             }
-            usleep(peers.isBusy || renewal.isBusy || server.isStarting ? 50_000 : 250_000)
+            let isBusy: Bool = peers.isBusy || renewal.isBusy || server.isStarting
+            if changes.wait(milliseconds: isBusy ? 50 : nextCheckAt - monotonicMilliseconds()) {
+                nextCheckAt = min(nextCheckAt, now + SiteAgent.lookMilliseconds)
+            }
         }
+    }
+
+    private func pause(at now: Int) -> Int {
+        let isSettled: Bool =
+            status.problem == nil && status.blocked.isEmpty && status.others.isEmpty && status.isShared
+            && status == written && !renewal.isWaiting
+        return isSettled
+            ? changes.pace.pause(atLeast: SiteAgent.lookMilliseconds, at: now) : SiteAgent.lookMilliseconds
     }
 
     /// The directories of orders, and the files of those with sites, which a stop changes in place.

@@ -47,6 +47,7 @@ final class RequestRouter {
         self.volumes = volumes
         switch request {
         case .offer(let record, let digest, let processor): try volumes.take(record, digest, processor)
+        case .unchanged(let record, let digest): return try volumes.confirm(record, digest) ? .done : .more
         case .renew(let volume, let host, let isLast, let wantsNotices):
             return try TransferProgress.report(to: link, if: wantsNotices) {
                 try volumes.renew(volumes.operated(volume), host, isLast)

@@ -61,7 +61,14 @@ final class VolumeRequests {
 
     // MARK: The holder of a copy
 
-    func take(_ record: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+    /// - Returns: whether this host's copy is that snapshot. Otherwise the home has to offer it.
+    func confirm(_ record: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
+        let record: VolumeRecord = try admitted(record)
+        return try HeldCopy(of: record.volumes, paths).confirm(record, digest)
+    }
+
+    /// A home's record, as this host is to keep it.
+    private func admitted(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
         let group = try hosts.group(withVolume: record.volumes.first ?? "")
@@ -74,6 +81,12 @@ final class VolumeRequests {
                 "its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
         }
         try refuseUninvited(group)
+        return record
+    }
+
+    func take(_ offered: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+        let record: VolumeRecord = try admitted(offered)
+        let peer: HostPeer = link.peer
         guard processor == CopySender.processor else {
             throw CommandError(
                 "its processor is \(CopySender.processor), and the data was written on \(processor)",

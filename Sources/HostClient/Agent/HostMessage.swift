@@ -17,6 +17,8 @@ package enum HostMessage: Equatable {
     /// A home has a new snapshot with this digest. The answer is `done`, or `morePages` and then the `root` follows; `pages` and
     /// `blocks` ask for its parts, and each of them is a message of its own. With 0.2.0 the whole index takes the root's place.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
+    /// A home's volumes are still the snapshot with this digest, at the record's points. A holder of just that takes the record's time.
+    case unchanged(VolumeRecord, digest: [UInt8])
     /// To a home: renew the copies, or that on one host alone. `isLast`: the service has stopped, and moves there.
     /// `wantsNotices`: any number of `notice` may precede the answer.
     case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false)
@@ -79,6 +81,7 @@ package enum HostMessage: Equatable {
             switch self {
             case .offer(let record, let digest, let processor):
                 [.unsigned(1), record.item, .bytes(digest), .text(processor)]
+            case .unchanged(let record, let digest): [.unsigned(134), record.item, .bytes(digest)]
             case .renew(let volume, let host, let isLast, let wantsNotices):
                 [.unsigned(2), .text(volume), .text(host), .bool(isLast)]
                     + (wantsNotices ? [CBOR.bool(true)] : [])
@@ -150,6 +153,7 @@ package enum HostMessage: Equatable {
         case 130: self = try .root(fields.bytes(0), isDraft: fields.bool(1))
         case 131: self = try .pages(fields.byteStrings(0, bytes: 64))
         case 132: self = try .expecting(bytes: fields.unsigned(0))
+        case 134: self = try .unchanged(VolumeRecord(fields.item(0)), digest: fields.bytes(1))
         case 133: self = try .notice(fields.text(0))
         case 22: self = try .blocks(fields.array(0).map(HostMessage.numbers))
         case 23:

@@ -11,6 +11,9 @@ package final class RevisionWatch {
 
     package var isOpen: Bool { connection != nil }
 
+    /// Has input when `waitForChange` would return; -1 if the watch isn't open.
+    package var descriptor: Int32 { connection?.descriptor ?? -1 }
+
     package init(_ paths: MeshPaths) {
         connection = try? FrameConnection(
             paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)

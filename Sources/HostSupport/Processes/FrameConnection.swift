@@ -12,7 +12,7 @@ package struct FrameConnection: ~Copyable {
         case malformed
     }
 
-    private let descriptor: Int32
+    package let descriptor: Int32
     private let frameBytesMaximum: Int
 
     /// Nil where nobody listens there.

@@ -31,7 +31,7 @@ extension StateReplica {
         guard !isBehind, server.writeRefusal == nil else { return }
         switch kind {
         case Message.gossip, Message.farewell: hear(.message(from: peer, message), at: now)
-        case Message.published: server.publish(message: message.dropFirst())
+        case Message.published: receive(published: message.dropFirst(), from: peer, at: now)
         default: effects.append(.log(.info, "a message of kind \(kind) from replica \(peer), not known here"))
         }
         take(&effects)
@@ -40,6 +40,10 @@ extension StateReplica {
     /// Processes an input from `hear` once its turn has come. A message still begins with its kind.
     mutating func handle(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
+            switch input {
+            case .peerUp(let peer), .peerDown(let peer): routes?.forget(peer)
+            default: break
+            }
             gossip(input, at: now)
             if case .peerDown = input { noteAbsences(at: now) }
             return noteReplicas()
@@ -106,15 +110,41 @@ extension StateReplica {
     /// Messages that were published here go to the other replicas' subscribers too; whoever can't be
     /// reached misses them, as a subscriber that isn't connected does.
     mutating func sendPublished() {
-        for (channel, text) in published.messages { effects.append(.published(text, to: channel)) }
-        for message in published.takeMessages() {
-            guard message.count <= Limits.stateMessageBytesMaximum else {
-                effects.append(
-                    .log(.info, "a published message of \(message.count) bytes stays on its replica"))
+        guard !published.messages.isEmpty else { return }
+        defer { published.messages.removeAll(keepingCapacity: true) }
+        for (channel, text) in published.messages {
+            effects.append(.published(text, to: channel))
+            guard routes != nil, channel == MessageRoutes.routeChannel else {
+                let peers: [InstanceID] = gossip.peerIDs
+                send(text.bytes, on: channel, to: routes?.takeRecipients(among: peers) ?? peers)
                 continue
             }
-            for peer in gossip.peerIDs { effects.append(.send(message, to: peer)) }
+            routes?.follow(text.bytes)
+            guard let (host, peers) = routes?.takeIntroductions(among: gossip.peerIDs) else { continue }
+            send(host, on: MessageRoutes.hostChannel, to: peers)
         }
+    }
+
+    /// Has this replica follow `MessageRoutes`.
+    package mutating func routeMessages() { routes = MessageRoutes() }
+
+    private mutating func send(_ text: [UInt8], on channel: ByteString, to peers: [InstanceID]) {
+        let message: [UInt8] = PublishedMessages.encoded(text, on: channel)
+        guard message.count <= Limits.stateMessageBytesMaximum else {
+            return effects.append(
+                .log(.info, "a published message of \(message.count) bytes stays on its replica"))
+        }
+        for peer in peers { effects.append(.send(message, to: peer)) }
+    }
+
+    private mutating func receive(published message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
+        guard let (channel, text) = PublishedMessages.read(message) else { return }
+        if routes != nil, channel == MessageRoutes.hostChannel {
+            routes?.hear(host: text.bytes, of: peer)
+        } else {
+            server.publish(text, to: channel)
+        }
+        if routes?.knows(peer) == true { gossip.noteQuiet(peer, at: now.monotonic) }
     }
 }
 
@@ -122,27 +152,19 @@ extension StateReplica {
 final class PublishedMessages {
     var messages: [(channel: ByteString, message: ByteString)] = []
 
-    /// Takes the messages, encoded for other replicas.
-    func takeMessages() -> [[UInt8]] {
-        guard !messages.isEmpty else { return [] }
-        defer { messages.removeAll(keepingCapacity: true) }
-        return messages.map { channel, text in
-            var message = [StateReplica.Message.published]
-            message.appendBigEndian(UInt32(truncatingIfNeeded: channel.count))
-            message += channel.bytes
-            message += text.bytes
-            return message
-        }
+    /// A message for other replicas.
+    static func encoded(_ text: [UInt8], on channel: ByteString) -> [UInt8] {
+        var message = [StateReplica.Message.published]
+        message.appendBigEndian(UInt32(truncatingIfNeeded: channel.count))
+        return message + channel.bytes + text
     }
-}
 
-extension StateServer {
-    /// A message that was published at another replica, behind its kind.
-    mutating func publish(message: ArraySlice<UInt8>) {
-        guard message.count >= 4 else { return }
+    /// Decodes a message that was published at another replica, behind its kind.
+    static func read(_ message: ArraySlice<UInt8>) -> (channel: ByteString, message: ByteString)? {
+        guard message.count >= 4 else { return nil }
         let count = message.prefix(4).reduce(0) { $0 << 8 | Int($1) }
         let rest = message.dropFirst(4)
-        guard count <= rest.count else { return }
-        publish(ByteString(Array(rest.dropFirst(count))), to: ByteString(Array(rest.prefix(count))))
+        guard count <= rest.count else { return nil }
+        return (ByteString(Array(rest.prefix(count))), ByteString(Array(rest.dropFirst(count))))
     }
 }

@@ -83,7 +83,7 @@ package struct StateReplica {
 
     package internal(set) var server: StateServer
     package var store: ReplicatedStore
-    var gossip: StateGossip
+    package var gossip: StateGossip
     /// Replicas that came before the own log was read.
     var early: [InstanceID] = []
     package internal(set) var log: StateLog
@@ -107,6 +107,8 @@ package struct StateReplica {
     var loneWeight = Limits.loneLogBytes
     let facts = ReplicaFacts()
     let published = PublishedMessages()
+    /// Nil where every published message goes to all replicas.
+    var routes: MessageRoutes?
     var hooks: StateHooks
     /// The log has outgrown its snapshot, or the store holds what no record of the log says.
     var isSnapshotWanted = false

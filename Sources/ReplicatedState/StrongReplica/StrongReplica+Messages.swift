@@ -49,7 +49,10 @@ extension StrongReplica {
                 message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
         case Message.busy: take(busy: message, from: peerIndex, at: now)
         case Message.leaving: takeLeaving(from: peerIndex, at: now)
-        case StateReplica.Message.published: server.publish(message: message.dropFirst())
+        case StateReplica.Message.published:
+            if let (channel, text) = PublishedMessages.read(message.dropFirst()) {
+                server.publish(text, to: channel)
+            }
         case StateReplica.Message.gossip:
             if peers[peerIndex].node == nil, facts.mismatchedPeers.insert(instance).inserted {
                 effects.append(
@@ -189,8 +192,11 @@ extension StrongReplica {
 
     /// Forwards locally published messages to the other replicas' subscribers. Unreachable replicas miss them.
     mutating func sendPublished() {
-        for (channel, text) in published.messages { effects.append(.published(text, to: channel)) }
-        for message in published.takeMessages() {
+        guard !published.messages.isEmpty else { return }
+        defer { published.messages.removeAll(keepingCapacity: true) }
+        for (channel, text) in published.messages {
+            effects.append(.published(text, to: channel))
+            let message: [UInt8] = PublishedMessages.encoded(text.bytes, on: channel)
             guard message.count <= Limits.stateMessageBytesMaximum else {
                 effects.append(
                     .log(.info, "a published message of \(message.count) bytes stays on its replica"))

@@ -29,7 +29,7 @@ struct Alerting {
     var next: MonotonicTime?
     private var saved: AlertStatus
     private var isUnsaved = false
-    private var stamp: [Int] = []
+    private var stamp: ChangeStamp?
 
     var isOn: Bool { !settings.receivers.isEmpty }
 
@@ -44,9 +44,7 @@ struct Alerting {
 
     /// - Returns: whether `mesh apply` has written new ones.
     mutating func readSettings() -> Bool {
-        var file = stat()
-        guard stat(paths.alertSettingsFile, &file) == 0 else { return false }
-        let found = [Int(file.st_ino), file.st_mtim.tv_sec, file.st_mtim.tv_nsec]
+        let found = ChangeStamp(paths.alertSettingsFile)
         guard found != stamp else { return false }
         stamp = found
         guard

@@ -29,16 +29,20 @@ struct DomainReports {
     }
 
     /// - Parameter report: the part of the heartbeat that holds the report.
-    mutating func hear(_ report: CBOR?, of host: String) {
-        guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return }
-        beating.insert(host)
+    /// - Returns: whether it says something new.
+    mutating func hear(_ report: CBOR?, of host: String) -> Bool {
+        guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return false }
+        let former: HostReport? = heard[host]
         // A host tells of its own troubles alone.
         heard[host] = report.flatMap(HostReport.init).map { report in
             HostReport(
                 revision: report.revision,
                 troubles: report.troubles.filter { $0.host == host && $0.kind != .hostLost })
         }
+        return beating.insert(host).inserted || heard[host] != former
     }
+
+    var hasInbox: Bool { !inbox.isEmpty }
 
     mutating func takeInbox() -> [(key: String, value: [UInt8])] {
         defer { inbox = [] }

@@ -25,19 +25,25 @@ struct DomainWatch {
     /// Whether the ledger has all that the living managers know.
     private(set) var isSettled = false
 
+    /// Called at each look, and at each heartbeat between two looks.
+    mutating func stayAwake(at now: MonotonicTime) {
+        if let lookedAt, now - lookedAt > Limits.hostSilenceTimeout {
+            resumesAt = now + Limits.hostSilenceTimeout
+        }
+        lookedAt = now
+    }
+
     /// Nil while the store isn't heard.
     mutating func look(
         _ placing: Placing, _ managers: DomainManagerKeys, open incidents: [Incident], at now: MonotonicTime
     ) -> AlertLedger.View? {
-        let hasSlept = lookedAt.map { now - $0 > Limits.hostSilenceTimeout } ?? false
-        lookedAt = now
+        stayAwake(at: now)
         guard placing.isHeard(at: now) else {
             awakeSince = nil
             silentSince = [:]
             isSettled = false
             return nil
         }
-        if hasSlept { resumesAt = now + Limits.hostSilenceTimeout }
         let since = awakeSince ?? now
         awakeSince = since
         var view = AlertLedger.View(host: placing.host)

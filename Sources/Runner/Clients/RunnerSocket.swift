@@ -50,9 +50,8 @@ struct ClientConnection {
             guard let piece = Socket.receive(from: socket) else { return nil }
             if piece.isEmpty { break }
             incoming += piece
-            guard incoming.count <= Limits.runnerFrameBytesMaximum + LengthPrefix.byteCount else {
-                return nil
-            }
+            // A backlog is read in several turns. A frame that is too long is refused below.
+            if incoming.count > Limits.runnerFrameBytesMaximum + LengthPrefix.byteCount { break }
         }
         var requests: [RunnerRequest] = []
         do {
@@ -66,7 +65,16 @@ struct ClientConnection {
     }
 
     /// False if the client doesn't take the answer. A stalled client blocks the runner for a second at most.
-    func send(_ answer: RunnerAnswer) -> Bool {
-        Socket.send(LengthPrefix.frame(answer.encoded()), to: socket, waiting: 1_000)
+    func send(_ answer: RunnerAnswer) -> Bool { send([answer], waiting: 1_000) }
+
+    func send(_ answers: [RunnerAnswer], waiting milliseconds: Int) -> Bool {
+        answers.isEmpty
+            || Socket.send(
+                answers.flatMap { LengthPrefix.frame($0.encoded()) }, to: socket, waiting: milliseconds)
+    }
+
+    /// Whether the client has read most of what it was sent.
+    var hasRoom: Bool {
+        Poll.events(of: Poll.Source(socket, events: POLLOUT)) != 0
     }
 }

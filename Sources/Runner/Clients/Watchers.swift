@@ -25,10 +25,12 @@ struct Watchers<State: Equatable> {
         return true
     }
 
-    mutating func remove(_ connection: UInt64) {
-        connections.remove(connection)
+    /// - Returns: whether the connection was a watcher's.
+    @discardableResult
+    mutating func remove(_ connection: UInt64) -> Bool {
+        defer { if connections.isEmpty { state = nil } }
         requests[connection] = nil
-        if connections.isEmpty { state = nil }
+        return connections.remove(connection) != nil
     }
 
     /// Counts changes also between a watcher's requests: the watcher may have read a state that is gone by its next one.

@@ -91,15 +91,11 @@ struct VolumeUses {
     }
 
     /// A value that changes when a volume has come or gone, or was filled again.
-    static func stamp(_ paths: MeshPaths) -> [Int] {
+    static func watchedPaths(_ paths: MeshPaths) -> [String] {
         let directory = paths.volumesDirectory
-        let watched: [String] =
-            FileBytes.names(in: directory).map { "\(directory)/\($0)" } + [paths.projectsDirectory]
-        return watched.flatMap { path -> [Int] in
-            var status = stat()
-            guard lstat(path, &status) == 0 else { return [] }
-            return [Int(status.st_mtim.tv_sec), Int(status.st_mtim.tv_nsec)]
-        }
+        return FileBytes.names(in: directory).map { "\(directory)/\($0)" } + [
+            directory, paths.projectsDirectory,
+        ]
     }
 
     private func directory(of volume: String) -> String { "\(paths.volumesDirectory)/\(volume)" }

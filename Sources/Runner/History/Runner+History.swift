@@ -25,7 +25,7 @@ struct HistoryState {
     /// Hosts whose loss this one has recorded.
     fileprivate var lost: Set<String> = []
     fileprivate var readers: [X25519PublicKey] = []
-    fileprivate var nextCheckAt = MonotonicTime(nanoseconds: 0)
+    fileprivate var lookedAt: MonotonicTime?
 
     init(_ paths: MeshPaths) {
         files = HistoryFiles(paths)
@@ -48,13 +48,18 @@ extension Runner {
 
     func nextHistory(at now: MonotonicTime) -> MonotonicTime? {
         let next = history.files.next(isShared: placing?.isHeard(at: now) == true)
-        return .earlier(.earlier(next, history.nextCheckAt), alerting.next)
+        return .earlier(.earlier(next, nextLook(at: now)), alerting.next)
+    }
+
+    private func nextLook(at now: MonotonicTime) -> MonotonicTime {
+        let isWatchful: Bool = placing == nil ? alerting.isOn : !calm.isCalm
+        return history.lookedAt.map { $0 + Limits.troubleDuration * (isWatchful ? 1 : 5) } ?? now
     }
 
     func tendHistory(at now: MonotonicTime) {
         let isNew = alerting.readSettings()
         if isNew { recordSettings() }
-        if isNew || history.nextCheckAt <= now { look(at: now) }
+        if isNew || nextLook(at: now) <= now { look(at: now) }
         recordHealth()
         recordRefusedCalls()
         recordSetbacks()
@@ -96,8 +101,7 @@ extension Runner {
 
     /// Checks everything that is read from files, or changes by time alone.
     private func look(at now: MonotonicTime) {
-        history.nextCheckAt =
-            now + (placing != nil || alerting.isOn ? Limits.troubleDuration : Limits.troubleDuration * 5)
+        history.lookedAt = now
         reviewManagers()
         for (trouble, isOver) in troubles.look(as: hostName, [own, placing].compactMap { $0 }, at: now) {
             let text = isOver ? "resolved: \(trouble.title)" : "\(trouble.title): \(trouble.text)"

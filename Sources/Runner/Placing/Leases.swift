@@ -29,6 +29,8 @@ struct Leases {
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
+    var hasInbox: Bool { !inbox.isEmpty }
+
     var next: MonotonicTime? { all.values.map { max($0.next, savesAt) }.min() }
 
     /// The moment until which a workload may run here; nil where one of its leases isn't held.

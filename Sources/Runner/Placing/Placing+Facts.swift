@@ -64,8 +64,15 @@ extension Placing {
         }
     }
 
-    /// At each heartbeat.
-    func measurePressure(at now: MonotonicTime) {
+    /// Reads the pressure, and notices changes of the volumes' records.
+    func measure(at now: MonotonicTime) {
+        guard store != nil, measuresAt <= now else { return }
+        measuresAt = now + Limits.heartbeatInterval / 2
+        if case let stamp = VolumeUses.watchedPaths(paths).map(ChangeStamp.init), stamp != volumesStamp {
+            volumesStamp = stamp
+            store?.nextCheckAt = now
+            isOutdated = true
+        }
         pressure.note(PressureWatch.Reading(of: paths), at: now)
         if facts.details.pressure != pressure.pressure {
             facts.details.pressure = pressure.pressure

@@ -85,7 +85,8 @@ extension Placing {
             for (key, value) in seals.sealing.takeRecords() { store?.write(key, value) }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
-                placer.repeatStatus()
+                // Otherwise each host that joins would have all others send their statuses again.
+                if sealedStatus != placer.hostStatus.encoded() { placer.repeatStatus() }
                 isOutdated = true
             }
         }

@@ -18,39 +18,62 @@ import Workloads
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
+    /// Names this host and the recipients of the next message (`MessageRoutes`). A relay that passes it on says so by this key.
+    static let routeKey = "route"
+
+    /// Whether values under this key are published, and not stored.
+    static func isMessage(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
     /// When the whole store was read, and replicas have had a moment to meet; nil before.
     fileprivate(set) var heardAt: MonotonicTime?
     /// The last status of each other host, including hosts that were given up.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
-    fileprivate(set) var beatsAt = MonotonicTime(nanoseconds: 0)
     /// When the host's programs and volumes are looked at next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
-    fileprivate var beat: UInt64
-    /// Whether another host's heartbeat woke the runner.
-    fileprivate var hasHeardBeat = false
+    fileprivate var hasRoutes = false
+    /// The report in the last heartbeat.
+    fileprivate var sentReport: HostReport?
+    /// When the next status may be written.
+    fileprivate(set) var showsAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?
-    fileprivate var volumesStamp: [Int] = []
     /// Keys of this host's orders that the first reading hasn't come to.
     fileprivate var missing: Set<String> = []
     fileprivate var updates: [(key: String, value: [UInt8])] = []
 
-    init(beat: UInt64) { self.beat = beat }
+    /// The last heartbeat and its route, until they are sent.
+    fileprivate var heartbeat: [(key: String, value: [UInt8])] = []
 
-    mutating func write(_ key: String, _ value: [UInt8]) { updates.append((key, value)) }
+    /// A newer value replaces a waiting one, so that the queue is bounded by the number of keys.
+    mutating func write(_ key: String, _ value: [UInt8]) {
+        if let index = updates.firstIndex(where: { $0.key == key }) {
+            updates[index].value = value
+        } else {
+            updates.append((key, value))
+        }
+    }
 
     /// Whether the other hosts get messages from this one.
     var isReached: Bool { heardAt != nil }
 
-    /// Sends a message to the hosts that listen now.
-    mutating func publish(_ message: [UInt8]) { write(SharedStore.beatKey, message) }
+    /// Sends a message to the hosts that listen now. Like any message it may be lost, here if too many wait.
+    mutating func publish(_ message: [UInt8]) {
+        guard updates.count(where: { $0.key == SharedStore.beatKey }) < Limits.waitingMessagesMaximum else {
+            return
+        }
+        updates.append((SharedStore.beatKey, message))
+    }
 
     /// - Parameter isDue: by a key; the others go on waiting.
     mutating func takeUpdates(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
-        defer { updates.removeAll { isDue($0.key) } }
-        return updates.filter { isDue($0.key) }
+        defer {
+            updates.removeAll { isDue($0.key) }
+            heartbeat = []
+        }
+        return updates.filter { isDue($0.key) } + heartbeat
     }
+
+    var hasUpdates: Bool { !updates.isEmpty || !heartbeat.isEmpty }
 
     mutating func leave() { heardAt = nil }
 
@@ -65,6 +88,9 @@ extension Placing {
         store?.heardAt = nil
         store?.shown = nil
         store?.updates = []
+        store?.heartbeat = []
+        store?.hasRoutes = false
+        store?.sentReport = nil
         store?.missing = keys
         reports.hasEntered = true
         seals.sealing.enterStore()
@@ -75,6 +101,10 @@ extension Placing {
     /// - Parameter key: empty once all initial entries were delivered.
     func hear(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
         guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
+        guard key != SharedStore.routeKey else {
+            store?.hasRoutes = true
+            return
+        }
         guard !reports.take(key, value) else { return }
         if key == SharedStore.statusPrefix + host,
             (try? HostStatus(canonical: value))?.begun == placer.hostStatus.begun
@@ -129,52 +159,64 @@ extension Placing {
             return leases.hear(fields)
         }
         if let mark = fields[5].flatMap({ try? RunMark($0) }), host == self.host, clones?.hear(mark) == true {
-            store?.beatsAt = now
+            placer.broadcast(at: now)
         }
         if clones?.isClone == true { isOutdated = true }
-        if placer.hear(host, beat: beat, of: fields[4]?.asUnsigned, Placing.usages(fields[2]), at: now) {
+        if placer.hear(
+            host, beat: beat, of: fields[4]?.asUnsigned, Placing.usages(fields[2]),
+            requests: fields[6].flatMap(HeartbeatRequests.init), at: now)
+        {
             isOutdated = true
             seals.nextCheckAt = now
         }
-        reports.hear(fields[3], of: host)
-        store?.hasHeardBeat = true
+        if reports.hear(fields[3], of: host) { isOutdated = true }
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
+    /// Nil while there is no way to the store.
+    var beatsAt: MonotonicTime? { store?.isReached == true ? placer.beatsAt : nil }
+
     /// Sends this host's heartbeat, if it is due.
     func beat(at now: MonotonicTime) {
-        guard var store else { return }
-        defer { self.store = store }
-        // Hosts align their heartbeats, so that each wakes once for all of them.
-        let slack = store.hasHeardBeat ? Limits.heartbeatInterval / 4 : .milliseconds(0)
-        store.hasHeardBeat = false
-        guard store.beatsAt <= now + slack else { return }
-        store.beat += 1
-        store.beatsAt = now + placer.heartbeatInterval
-        measurePressure(at: now)
-        let stamp = VolumeUses.stamp(paths)
-        if stamp != store.volumesStamp {
-            store.volumesStamp = stamp
-            store.nextCheckAt = now
-            isOutdated = true
+        guard store?.isReached == true else { return }
+        placer.stayAwake(at: now)
+        if store?.sentReport != reports.own {
+            store?.sentReport = reports.own
+            placer.broadcast(at: now)
         }
-        let extras: [CBOR] = [
-            Placing.item(placer.usages), reports.own?.item ?? .null, .unsigned(placer.hostStatus.begun),
-            clones?.own.item ?? .null,
+        guard let beat = placer.beat(at: now) else { return }
+        let parts: [CBOR] = [
+            .text(host), .unsigned(beat.number), Placing.item(placer.usages), reports.own?.item ?? .null,
+            .unsigned(placer.hostStatus.begun), clones?.own.item ?? .null, beat.requests.item,
         ]
-        store.write(SharedStore.beatKey, CBOR.array([.text(host), .unsigned(store.beat)] + extras).encoded())
+        let route = (
+            SharedStore.routeKey, Array(([host] + (beat.recipients ?? [])).joined(separator: " ").utf8)
+        )
+        let message = (SharedStore.beatKey, CBOR.array(parts).encoded())
+        let hasRoutes: Bool = store?.hasRoutes == true
+        store?.heartbeat = hasRoutes ? [route, message] : [message]
     }
 
-    func showStatus() {
-        guard store != nil, store?.shown != placer.hostStatus else { return }
+    /// Whether the status has changed since it was written.
+    var isStatusUnshown: Bool { store != nil && store?.shown != placer.hostStatus }
+
+    func showStatus(at now: MonotonicTime) {
+        guard isStatusUnshown, let showsAt = store?.showsAt else { return }
+        let hasOrder: Bool = store?.updates.contains { $0.key.hasPrefix(PlacementOrder.keyPrefix) } == true
+        guard showsAt <= now || hasOrder else { return }
         store?.shown = placer.hostStatus
+        store?.showsAt = now + placer.statusPause
         // Ahead of an order, so that all know which host has it already, or was asked to follow it.
-        let status = sealedStatus
-        store?.updates.insert((SharedStore.statusPrefix + host, status), at: 0)
+        let (key, status) = (SharedStore.statusPrefix + host, sealedStatus)
+        store?.updates.removeAll { $0.key == key }
+        store?.updates.insert((key, status), at: 0)
     }
 }
 
 extension Limits {
+    static let waitingMessagesMaximum = 64
+    /// How long the runner waits for its relay to take updates that exceed the socket's buffer.
+    static let relayWaitMilliseconds = 3_000
     /// The time that replicas of the store have to find each other, before one that has just begun believes what it hears.
     static let meetingDuration = MonotonicTime.Duration.seconds(1)
 }

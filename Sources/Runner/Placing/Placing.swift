@@ -65,7 +65,13 @@ final class Placing {
     private var decidedOn: [Slot: HostPlacer.Launch] = [:]
     /// When the next decision is due, whatever the placer says.
     private var decidesAt: MonotonicTime?
-    private(set) var next: MonotonicTime?
+    /// When `decide` is due, besides the placer's own times.
+    private var wakesAt: MonotonicTime?
+    var next: MonotonicTime? { store?.isReached == false ? wakesAt : .earlier(wakesAt, placer.next) }
+    /// When a decision last had something new to go by.
+    private(set) var changedAt = MonotonicTime(nanoseconds: 0)
+    var measuresAt = MonotonicTime(nanoseconds: 0)
+    var volumesStamp: [ChangeStamp] = []
 
     /// Makes the placer for the orders of this host alone, which may not have an issuer yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
@@ -96,7 +102,7 @@ final class Placing {
         runs = DomainRuns(paths, scope)
         trust = TrustOnDisk(paths)
         if scope == .domain {
-            store = SharedStore(beat: begun)
+            store = SharedStore()
             clones = CloneWatch(paths, start: begun)
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
@@ -140,26 +146,31 @@ final class Placing {
         at now: MonotonicTime
     ) -> [HostPlacer.Order] {
         files.retry(at: now)
-        next = files.next
+        wakesAt = files.next
         guard store == nil || store?.heardAt != nil else { return [] }
         placer.stayAwake(at: now)
         beat(at: now)
+        measure(at: now)
         reviewOrders(at: now)
         reviewSeals(at: now)
         var orders: [HostPlacer.Order] = []
         let due = MonotonicTime?.earlier(placer.next, decidesAt)
-        if isOutdated || launches.all != decidedOn || due.map({ $0 <= now }) == true {
+        let isChanged: Bool = isOutdated || launches.all != decidedOn
+        if isChanged { changedAt = now }
+        if isChanged || due.map({ $0 <= now }) == true {
             isOutdated = false
             decidedOn = launches.all
             orders = placer.decide(
                 launches.all, store == nil ? facts : domainFacts(supervisor, uses, at: now), at: now)
-            showStatus()
             decidesAt = store?.decidesAt(after: now)
             // Repeat the orders later, in case the runner can't carry them out.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
-        for time in [placer.next, decidesAt, launches.next, store?.beatsAt] { next = .earlier(next, time) }
-        if store != nil { next = .earlier(next, seals.sealing.next) }
+        showStatus(at: now)
+        for time in [decidesAt, launches.next, isStatusUnshown ? store?.showsAt : nil] {
+            wakesAt = .earlier(wakesAt, time)
+        }
+        if store != nil { wakesAt = .earlier(wakesAt, seals.sealing.next) }
         return orders
     }
 

@@ -86,6 +86,6 @@ extension Runner {
 }
 
 extension Limits {
-    /// The shortest time between two routine checks. Each heartbeat of each host wakes the runner.
+    /// The shortest time between two routine checks.
     static let dismissalCheckInterval = MonotonicTime.Duration.milliseconds(500)
 }

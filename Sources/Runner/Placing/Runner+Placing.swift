@@ -84,10 +84,18 @@ extension Runner {
     func tellStore(_ placing: Placing, at now: MonotonicTime) {
         guard let relay, case .client(let client)? = sources[relay] else { return }
         if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
-        for (key, value) in placing.takeUpdates() {
-            if key != SharedStore.beatKey { storeClock.noteWrite(at: WallTime.current()) }
-            // A relay that doesn't listen ends, and the next one hears all again.
-            if !client.send(.tell(key: key, value: value)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
+        // While the relay is behind, updates wait here, where newer ones replace them.
+        isRelayBehind = placing.store?.hasUpdates == true && !client.hasRoom
+        guard !isRelayBehind else { return }
+        let updates = placing.takeUpdates()
+        if updates.contains(where: { !SharedStore.isMessage($0.key) }) {
+            storeClock.noteWrite(at: WallTime.current())
+        }
+        // A relay that doesn't listen ends, and the next one hears all again.
+        if !client.send(
+            updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
+        {
+            shutdown(client.socket, Int32(SHUT_RDWR))
         }
     }
 

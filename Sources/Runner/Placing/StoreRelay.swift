@@ -28,6 +28,11 @@ struct StoreRelay {
     private var messages = RedisReplies()
     private var incoming: [UInt8] = []
     private var expected: [Expected] = []
+    /// The keys that are being read, and whether each has changed again since. One more read then serves for all its changes.
+    private var reads: [[UInt8]: Bool] = [:]
+    /// The output of one turn, which leaves in one write to each side.
+    private var toRunner: [UInt8] = []
+    private var toState: [UInt8] = []
 
     static func run(_ socket: String) -> Int32 {
         guard var relay = StoreRelay(socket) else { return 1 }
@@ -47,12 +52,15 @@ struct StoreRelay {
     }
 
     private mutating func work() -> Int32 {
-        guard tell(.relay), ask(["CONFIG", "SET", "notify-keyspace-events", "K$g"], .nothing),
+        tell(.relay)
+        tell(.told(key: SharedStore.routeKey, value: []))
+        ask(["CONFIG", "SET", "notify-keyspace-events", "K$g"], .nothing)
+        guard flush(),
             send(events, RedisReplies.command([Array("PSUBSCRIBE".utf8), Array("__keyspace@0__:*".utf8)])),
-            send(events, RedisReplies.command([Array("SUBSCRIBE".utf8), Array("beat".utf8)]))
+            send(events, RedisReplies.command([Array("SUBSCRIBE".utf8), Array(SharedStore.beatKey.utf8)]))
         else { return 1 }
         var isListening = false
-        while true {
+        while flush() {
             var polled = [runner, commands, events].map(Poll.Source.input)
             guard Poll.wait(for: &polled) != .failed else { return 1 }
             if polled[1].isReady {
@@ -68,7 +76,7 @@ struct StoreRelay {
                     // From here on every change is told, so that nothing falls between reading and listening.
                     if !isListening, ServiceCall.isConfirmation(message, of: "subscribe") {
                         isListening = true
-                        guard ask(["KEYS", "*"], .keys) else { return 1 }
+                        ask(["KEYS", "*"], .keys)
                     }
                 }
             }
@@ -78,6 +86,7 @@ struct StoreRelay {
                 guard (try? takeOrders()) == true else { return 1 }
             }
         }
+        return 1
     }
 
     // MARK: From the state
@@ -85,35 +94,43 @@ struct StoreRelay {
     private mutating func take(_ reply: RedisReplies.Reply) -> Bool {
         guard !expected.isEmpty else { return false }
         switch (expected.removeFirst(), reply) {
-        case (.value(let key), .text(let value)):
-            return tell(.told(key: String(decoding: key, as: UTF8.self), value: value))
+        case (.value(let key), _):
+            if case .text(let value) = reply {
+                tell(.told(key: String(decoding: key, as: UTF8.self), value: value))
+            }
+            if reads.removeValue(forKey: key) == true { read(key) }
         case (.keys, .list(let keys)):
-            for case .text(let key) in keys { guard read(key) else { return false } }
-            return ask(["PING"], .end)
-        case (.end, _): return tell(.told(key: "", value: []))
-        default: return true
+            for case .text(let key) in keys { read(key) }
+            ask(["PING"], .end)
+        case (.end, _): tell(.told(key: "", value: []))
+        default: break
         }
+        return true
     }
 
     private mutating func hear(_ message: RedisReplies.Reply) -> Bool {
         guard case .list(let parts) = message, case .text(let kind)? = parts.first else { return false }
         if kind == Array("message".utf8), parts.count == 3, case .text(let beat) = parts[2] {
-            return tell(.told(key: "beat", value: beat))
-        }
-        guard kind == Array("pmessage".utf8), parts.count == 4, case .text(let channel) = parts[2],
+            tell(.told(key: SharedStore.beatKey, value: beat))
+        } else if kind == Array("pmessage".utf8), parts.count == 4, case .text(let channel) = parts[2],
             let colon = channel.firstIndex(of: UInt8(ascii: ":"))
-        else { return true }
-        return read(Array(channel[(colon + 1)...]))
+        {
+            read(Array(channel[(colon + 1)...]))
+        }
+        return true
     }
 
-    private mutating func read(_ key: [UInt8]) -> Bool {
+    private mutating func read(_ key: [UInt8]) {
+        let isBeingRead: Bool = reads[key] != nil
+        reads[key] = isBeingRead
+        guard !isBeingRead else { return }
         expected.append(.value(key: key))
-        return send(commands, RedisReplies.command([Array("GET".utf8), key]))
+        toState += RedisReplies.command([Array("GET".utf8), key])
     }
 
-    private mutating func ask(_ words: [String], _ reply: Expected) -> Bool {
+    private mutating func ask(_ words: [String], _ reply: Expected) {
         expected.append(reply)
-        return send(commands, RedisReplies.command(words.map { Array($0.utf8) }))
+        toState += RedisReplies.command(words.map { Array($0.utf8) })
     }
 
     // MARK: From the runner
@@ -121,20 +138,23 @@ struct StoreRelay {
     private mutating func takeOrders() throws -> Bool {
         while let body = try LengthPrefix.takeFrame(from: &incoming, atMost: Limits.runnerFrameBytesMaximum) {
             guard case .tell(let key, let value) = try RunnerAnswer(canonical: body) else { return false }
-            let isCalled = key == "beat"
             expected.append(.nothing)
-            let words = [Array((isCalled ? "PUBLISH" : "SET").utf8), Array(key.utf8), value]
-            guard send(commands, RedisReplies.command(words)) else { return false }
+            let command: String = SharedStore.isMessage(key) ? "PUBLISH" : "SET"
+            toState += RedisReplies.command([Array(command.utf8), Array(key.utf8), value])
         }
         return true
     }
 
-    private func tell(_ request: RunnerRequest) -> Bool {
-        send(runner, LengthPrefix.frame(request.encoded()))
+    private mutating func tell(_ request: RunnerRequest) { toRunner += LengthPrefix.frame(request.encoded()) }
+
+    private mutating func flush() -> Bool {
+        defer { (toState, toRunner) = ([], []) }
+        return send(commands, toState) && send(runner, toRunner)
     }
 
+    /// A new relay has the whole state read again, so a runner that is only slow gets much time.
     private func send(_ socket: Int32, _ bytes: [UInt8]) -> Bool {
-        Socket.send(bytes, to: socket, waiting: 5_000)
+        bytes.isEmpty || Socket.send(bytes, to: socket, waiting: 120_000)
     }
 }
 

@@ -10,26 +10,15 @@ import Workloads
 
 struct TrustOnDisk {
     private let paths: MeshPaths
-    private var stamp: [Stamp] = []
+    private var stamp: [ChangeStamp] = []
     private var trust: OrderTrust?
-
-    private struct Stamp: Equatable {
-        var inode: UInt = 0
-        var seconds = 0
-        var nanoseconds = 0
-    }
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
     /// The files are read again once they have changed.
     mutating func current() throws(RunnerFailure) -> OrderTrust {
         let paths = paths.withDomain
-        let found = ([paths.trustBundleFile] + paths.policyFiles).map { path in
-            var status = stat()
-            guard stat(path, &status) == 0 else { return Stamp() }
-            return Stamp(
-                inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec)
-        }
+        let found = ([paths.trustBundleFile] + paths.policyFiles).map(ChangeStamp.init)
         if found == stamp, let trust { return trust }
         guard
             let file = FileBytes.read(

@@ -240,8 +240,11 @@ extension StateSettings {
                 self, StrongReplica(strong(seed: random.next(), at: now), at: now), in: around)
         }
         var replica = StateReplica(eventual(seed: random.next()), at: now)
-        // This store's past changes may hold plain-text orders that are sealed by now, and a newcomer would be sent them.
-        if workload == WorkloadName.domainStore.description { replica.store.absentLogBytesMaximum = 0 }
+        if workload == WorkloadName.domainStore.description {
+            // This store's past changes may hold plain-text orders that are sealed by now, and a newcomer would be sent them.
+            replica.store.absentLogBytesMaximum = 0
+            replica.routeMessages()
+        }
         return ReplicaDriver(self, replica, in: around)
     }
 

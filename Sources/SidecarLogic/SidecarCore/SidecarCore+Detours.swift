@@ -8,7 +8,8 @@
 //   connection. So each dial asks some of them, and the next one others.
 //
 //   Replicas speak each second. A replica that is silent for longer is dialled beside the session that it has, since a path may
-//   end without notice. The new session takes the place of the old one, whichever way it goes.
+//   end without notice. The new session takes the place of the old one, whichever way it goes. The replicas of a domain's
+//   own state mostly don't speak, so their sidecars ask for a reply first.
 
 import Identity
 import Primitives
@@ -40,9 +41,10 @@ extension SidecarCore {
     mutating func awaitWord(of peer: InstanceID, on id: LinkID) {
         guard let replica = replicas[peer], let since = links[id]?.stateAwaited else {
             links[id]?.stateAwaited = now.monotonic
+            if isDomainStore { timers.set(.replicaWord(id), at: now.monotonic + Limits.replicaWordDuration) }
             return
         }
-        let timeout = Limits.replicaSilence * (1 << min(replica.dialsBeside, 4))
+        let timeout = Limits.replicaSilence * crowding * (1 << min(replica.dialsBeside, 4))
         guard now.monotonic - since >= timeout, !isDialled(replica) else { return }
         links[id]?.stateAwaited = now.monotonic
         replicas[peer]?.dialsBeside &+= 1
@@ -53,7 +55,18 @@ extension SidecarCore {
     mutating func heardWord(of peer: InstanceID, on id: LinkID) {
         links[id]?.stateAwaited = nil
         replicas[peer]?.dialsBeside = 0
+        if isDomainStore { timers.remove(.replicaWord(id)) }
     }
+
+    /// Every sidecar answers CALLS, by its verdicts.
+    mutating func replicaWordDue(_ id: LinkID) {
+        if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
+    }
+
+    /// The factor of the pauses between dials. In a large domain all hosts dial a silent one, and each dial adds to an overload.
+    var crowding: UInt64 { UInt64(isDomainStore ? 1 + reachedReplicas.count / Limits.replicasPerSilence : 1) }
+
+    var isDomainStore: Bool { configuration.workload == .domainStore }
 
     private func isDialled(_ replica: Replica) -> Bool {
         if case .diallingReplica? = replica.link.flatMap({ links[$0]?.phase }) { true } else { false }
@@ -89,4 +102,8 @@ extension Limits {
     static let detoursTried = 4
     /// How long a replica may be silent before it is dialled again; doubled each time, until it answers.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
+    /// In a domain's own state the pauses between dials count once more for so many replicas.
+    static let replicasPerSilence = 8
+    /// How long a replica of that state may be silent before its sidecar is asked for a reply: more than a heartbeat takes.
+    static let replicaWordDuration = MonotonicTime.Duration.milliseconds(1_200)
 }

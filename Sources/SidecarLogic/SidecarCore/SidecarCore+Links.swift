@@ -265,7 +265,9 @@ extension SidecarCore {
         case .port, .socket, .account, .borrows: break
         case .calls(let interest): wanted(interest, nil, by: id)
         case .ask(let interest, let question): wanted(interest, question, by: id)
-        case .verdicts(let verdicts): heard(verdicts, on: id)
+        case .verdicts(let verdicts):
+            if isDomainStore, let peer = replica(at: id) { heardWord(of: peer, on: id) }
+            heard(verdicts, on: id)
         case .accepted(let stream): accepted(stream, on: id)
         case .reset(let stream, let reason): resetByPeer(stream, reason, on: id)
         case .goodbye(let reason):

@@ -148,7 +148,9 @@ extension SidecarCore {
         let delay = min(
             Limits.redialDelayFirst * (1 << min(replica.failures, 10)),
             max(timeout, Limits.replicaRedialDelay))
-        timers.set(.redialReplica(peer), at: now.monotonic + delay)
+        timers.set(
+            .redialReplica(peer),
+            at: now.monotonic + min(delay * crowding, Limits.replicaRedialDelayMaximum * 3))
     }
 
     private func dialledReplica(of id: LinkID) -> InstanceID? {
@@ -159,7 +161,7 @@ extension SidecarCore {
     // MARK: Permits
 
     /// The replica at the other end of an established session; nil where it is none of ours.
-    private func replica(at id: LinkID) -> InstanceID? {
+    func replica(at id: LinkID) -> InstanceID? {
         guard let link = links[id], link.peer?.workload == configuration.workload,
             let certificate = link.session?.certificate.contents, let own = credential?.certificate.contents,
             let theirs = certificate.replica, let ours = own.replica, theirs.group == ours.group,

@@ -162,6 +162,7 @@ package struct SidecarCore {
         case ports
         case question(WorkloadName)
         case word(LinkID)
+        case replicaWord(LinkID)
         indirect case successor(WorkloadName, Subset?)
         case instanceDial(HeldDialID)
 
@@ -320,6 +321,7 @@ package struct SidecarCore {
             case .ports: lookForPorts()
             case .question(let callee): questionDue(callee)
             case .word(let link): wordDue(link)
+            case .replicaWord(let link): replicaWordDue(link)
             case .successor(let callee, let subset): successorDue(callee, subset)
             case .instanceDial(let dial): releaseInstanceDial(dial)
             }

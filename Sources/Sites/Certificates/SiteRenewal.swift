@@ -35,6 +35,8 @@ package struct SiteRenewal {
     var lastRemoval = 0
 
     var isBusy: Bool { !jobs.isEmpty }
+    /// Whether something is due, on this host or another.
+    var isWaiting: Bool { waiting != nil }
 
     /// - Returns: whether a job has ended.
     mutating func reap(at now: Int) -> Bool {

@@ -82,6 +82,22 @@ package final class CopySender {
         points.confirm(by: link.peer.host)
     }
 
+    /// Only renews the age of a copy that is up to date, which needs no new point and so no write on this host.
+    private func renew(over link: HostLink, holder: HostStatus?) throws {
+        var record = record
+        record.sourceClock = VolumeRecords.clock
+        record.lineages = LineageRecords(paths: paths).lineages(
+            of: group.dataVolumes.filter(record.volumes.contains))
+        let isSame: Bool =
+            holder?.details.copies(of: record.volumes).contains { CopyRules.isSame(record, as: $0) } == true
+        if isSame, snapshot.isUnchanged, holder?.details.lineages != nil,
+            try link.ask(.unchanged(record, digest: content.digest)) == .done
+        {
+            return
+        }
+        try send(over: link)
+    }
+
     // MARK: Copies
 
     /// Renews as many copies as the service is to have, and notes in its volumes' records why any are missing.
@@ -110,7 +126,9 @@ package final class CopySender {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
-                try CommandError.at(host) { try current.send(over: try HostLink(to: host, paths)) }
+                try CommandError.at(host) {
+                    try current.renew(over: try HostLink(to: host, paths), holder: view.status(of: host))
+                }
                 served.append(host)
             } catch { failures.append(error) }
         }

@@ -44,6 +44,17 @@ package struct HeldCopy {
         try publish(record)
     }
 
+    /// Takes the record if the copy is that very snapshot. No content changes, so an old point can do no harm here.
+    package func confirm(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
+        try finishTransfer()
+        guard let held = record, CopyRules.isSame(offered, as: held),
+            VolumeRecords(paths: paths).copies(of: volumes).count == 1,
+            FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map({ BLAKE2b.hash($0) }) == digest
+        else { return false }
+        try publish(offered)
+        return true
+    }
+
     func announce(_ record: VolumeRecord, _ digest: [UInt8]) throws {
         try KeyFiles.replace(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
     }

@@ -25,6 +25,8 @@ struct Snapshot {
     private(set) var liveReader: ScanSession?
     /// Whether programs write to the files of a `live` store, which then shows no single moment.
     private(set) var isDraft = false
+    /// Whether it is the same as the store's last one.
+    private(set) var isUnchanged = true
 
     /// - Parameters:
     ///   - volumes: as `NAMESPACE/NAME`.
@@ -45,7 +47,7 @@ struct Snapshot {
             let worker = try ScanSession(into: store, of: roots)
             worker.pauseSeconds = VolumeWriters(of: volumes, in: paths).pauseSeconds(paths)
             if store.purpose == .live {
-                liveReader = worker
+                (liveReader, isUnchanged) = (worker, false)
                 isDraft = try !takeUnpaused(volumes, worker, paths)
                 isWhole = true
             }
@@ -95,6 +97,7 @@ struct Snapshot {
             let begin = monotonicMilliseconds()
             time = WallTime.current()
             if try worker.pass(writers) == .same { return true }
+            isUnchanged = false
             // Without a writer there is no time limit, and one pass is enough.
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
             if monotonicMilliseconds() - begin < 200 { break }

@@ -1,5 +1,6 @@
 // PlacementProbe FIRST COUNT: so many random histories of hosts that place work, from that seed on.
 // PlacementProbe burst WORKLOADS HOSTS SEED: so many workloads applied within a second.
+// PlacementProbe loss WORKLOADS HOSTS SEED: a tenth of the hosts is lost at once.
 // PlacementProbe sealing ROUNDS HOSTS WORKLOADS: the cost of sealing so many orders.
 
 import Glibc
@@ -16,6 +17,14 @@ if CommandLine.arguments.dropFirst().first == "burst", numbers.count == 3 {
             + "median \(delays[delays.count / 2]), p99 \(delays[delays.count * 99 / 100]); "
             + "\(tally.overbooked.count) times overbooked, \(burst.world.shortcomings.prefix(3))")
     exit(0)
+}
+if CommandLine.arguments.dropFirst().first == "loss", numbers.count == 3 {
+    let loss = try PlacementLoss(Int(numbers[0]), hosts: Int(numbers[1]), seed: numbers[2])
+    print(
+        "an idle host's heartbeats: \(loss.idleBytes) B/s; each workload runs once "
+            + "\(loss.healed.map { "after \($0.milliseconds) ms" } ?? "never"), "
+            + "with \(loss.tally.starts) starts and \(loss.tally.ends) ends")
+    exit(loss.healed == nil ? 1 : 0)
 }
 if CommandLine.arguments.dropFirst().first == "sealing", numbers.count == 3 {
     try SealingCost.run(rounds: Int(numbers[0]), hosts: Int(numbers[1]), workloads: Int(numbers[2]))

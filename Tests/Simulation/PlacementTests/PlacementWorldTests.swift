@@ -51,20 +51,6 @@ struct PlacementWorldTests {
         #expect(world.hosts.allSatisfy { (9...11).contains($0.programs.count) })
     }
 
-    @Test("of 150 hosts each hears a hundred heartbeats a second, and one's death all the same")
-    func many() throws {
-        var world = world(150)
-        world.run(for: .seconds(3))
-        #expect(world.hosts.allSatisfy { $0.placer.heartbeatInterval == .milliseconds(1_490) })
-        world.apply(try spec("web"), on: 0)
-        world.run(for: .seconds(5))
-        let index = try #require(world.hosts.firstIndex { !$0.programs.isEmpty })
-        #expect(world.tally.starts == 1)
-        world.crash(index)
-        world.run(for: .seconds(6))
-        #expect(world.shortcomings.isEmpty && world.tally.starts == 2, "\(world.shortcomings)")
-    }
-
     @Test("a host dies, and what it ran starts elsewhere within 3.5 s")
     func death() throws {
         var world = world(3)

@@ -150,6 +150,9 @@ package final class SimulatedReplica {
 
     // MARK: Inside
 
+    package func change(_ body: (inout StateReplica) -> Void) { body(&replica) }
+    package var gossip: StateGossip.Statistics { replica.gossip.statistics }
+
     package var name: ReplicaID { replica.store.replica }
     package var version: VersionVector { replica.store.version }
     package var statistics: ReplicatedStore.Statistics { replica.store.statistics }

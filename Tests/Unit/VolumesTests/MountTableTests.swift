@@ -1,6 +1,5 @@
+import HostSupport
 import Testing
-
-@testable import Volumes
 
 @Suite("Places where something is mounted")
 struct MountTableTests {

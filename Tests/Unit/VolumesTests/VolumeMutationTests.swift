@@ -115,6 +115,7 @@ import Workloads
             .root([1], isDraft: true), .expecting(bytes: 1), .notice("line"),
             .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
             .accept(volume: "shop/data", .all), .findPaths(["/srv"]), .projectFiles(digest: "0"),
+            .unchanged(VolumeRecord(volumes: ["shop/data"], epoch: 2), digest: [1, 2]),
             .offerFiles(digest: "0", workloads: ["shop/web"]),
         ]
         var lineage = Lineage(id: 1, point: VolumePoint(epoch: 2, number: 3, nonce: 4))

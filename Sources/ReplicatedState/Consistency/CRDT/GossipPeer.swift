@@ -15,7 +15,9 @@ extension StateGossip {
         var known = VersionVector()
         /// The changes that were sent to the peer, or that it already had.
         var sent = VersionVector()
+        /// The peer's version at the last check of its progress.
         var lastDigest: VersionVector?
+        var pace = Pace()
         /// Other origins whose deltas are relayed to the peer.
         var relays: [ReplicaID] = []
         var flights: [Flight] = []
@@ -63,8 +65,7 @@ extension StateGossip.Peer {
     }
 
     /// - Returns: How many origins are sent again from where the peer has stopped.
-    mutating func receiveDigest(_ version: VersionVector) -> UInt64 {
-        acknowledge(version, nil)
+    mutating func rewind() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0
         for entry in sent.entries where entry.counter > known[entry.replica] {

@@ -187,8 +187,8 @@ extension StateGossip {
             effects.append(.refused(peers[index].id, .join(error)))
             return
         }
-        let digest = digest(store, wantsAnswer: true)
-        for peer in peers.indices { send(digest, peer, &effects) }
+        let digest = digest(store)
+        for peer in peers.indices { tell(digest, wantsAnswer: true, peer, now, &effects) }
     }
 }
 

@@ -6,9 +6,9 @@
 //   number of bytes unacknowledged; a peer that is slow is simply further behind in the log. Another's deltas are relayed only to a peer that lacks them for longer, or whose
 //   origin we can't see.
 //
-//   Once a second, and when they meet, two peers exchange what they have seen (a digest). Where a replica has many peers, it
-//   tells some of them each second, in turn, since a digest names every replica. A peer without progress since its previous
+//   Once a second, and when they meet, two peers exchange what they have seen (a digest). A peer without progress since its previous
 //   digest has lost deltas, which are sent again from there. Changes that the log no longer holds come by state transfer.
+//   `GossipPace` bounds digests and repairs where there are many peers.
 //
 //   The layer beneath may lose, double and reorder messages. Effects are to be done in order.
 
@@ -52,8 +52,7 @@ package struct StateGossip: Sendable {
     var peers: [Peer] = []
     package internal(set) var nextDeadline: MonotonicTime?
     var sessions: UInt64 = 0
-    /// The last peer whose turn it was to be told a digest.
-    private var lastTold: InstanceID?
+    var turns = Turns()
     /// Digests that were made.
     var digests: UInt64 = 0
 
@@ -66,6 +65,9 @@ package struct StateGossip: Sendable {
     var isSnapshotRunning = false
     /// The highest epoch of this replica of which a peer has changes that this run didn't make, if it isn't an earlier one.
     private(set) var usedEpoch: UInt32?
+
+    /// Up to so many peers, all of them repair a peer at each of its digests.
+    package var fewPeers = Limits.gossipFewPeers
 
     package init(group: StateGroup? = nil) { self.group = group }
 }
@@ -109,7 +111,7 @@ extension StateGossip {
         }
         let index = peers.firstIndex { id.bytes.lexicographicallyPrecedes($0.id.bytes) } ?? peers.count
         peers.insert(Peer(id: id), at: index)
-        send(digest(store, wantsAnswer: true), index, &effects)
+        tell(digest(store), wantsAnswer: true, index, now, &effects)
         if nextDeadline == nil { nextDeadline = now.monotonic + Limits.gossipInterval }
     }
 
@@ -120,33 +122,34 @@ extension StateGossip {
         for delta in [isMet ? store.begin(at: now) : nil, store.deleteExpired(at: now), store.seal(at: now)] {
             if let delta { effects.append(.joined(delta.encoded())) }
         }
-        let digest = digest(store, wantsAnswer: false)
-        let told = takeTurns()
+        let digest = digest(store)
+        let told = takeTurns(digest)
         for index in peers.indices {
-            if told.contains(index) { send(digest, index, &effects) }
+            if told.contains(index) {
+                tell(digest, wantsAnswer: peers[index].pace.isQuiet, index, now, &effects)
+            }
             tickTransfer(index, &effects)
             pump(index, store, &effects)
         }
     }
 
-    /// The indices of the peers that are sent a digest in this round.
-    private mutating func takeTurns() -> Set<Int> {
-        guard peers.count > Limits.gossipDigestsMaximum else { return Set(peers.indices) }
-        let next = peers.firstIndex { peer in
-            lastTold.map { $0.bytes.lexicographicallyPrecedes(peer.id.bytes) } ?? true
-        }
-        let told = (0..<Limits.gossipDigestsMaximum).map { ((next ?? 0) + $0) % peers.count }
-        lastTold = told.last.map { peers[$0].id }
-        return Set(told)
+    /// Without a number, so that two digests are equal if they say the same.
+    func digest(_ store: ReplicatedStore) -> GossipMessage.Digest {
+        GossipMessage.Digest(
+            group: group, replica: store.replica, version: store.version, wantsAnswer: false, number: 0,
+            birth: store.birth, lastSeal: store.lastSeal, closed: store.closed, seals: store.openSeals)
     }
 
-    mutating func digest(_ store: ReplicatedStore, wantsAnswer: Bool) -> GossipMessage {
+    mutating func tell(
+        _ content: GossipMessage.Digest, wantsAnswer: Bool, _ index: Int, _ now: Now,
+        _ effects: inout [Effect]
+    ) {
         digests += 1
-        return .digest(
-            GossipMessage.Digest(
-                group: group, replica: store.replica, version: store.version, wantsAnswer: wantsAnswer,
-                number: digests,
-                birth: store.birth, lastSeal: store.lastSeal, closed: store.closed, seals: store.openSeals))
+        var digest = content
+        (digest.wantsAnswer, digest.number) = (wantsAnswer, digests)
+        peers[index].pace.told = content
+        if wantsAnswer { peers[index].pace.askedAt = peers[index].pace.askedAt ?? now.monotonic }
+        send(.digest(digest), index, &effects)
     }
 
     mutating func send(_ message: GossipMessage, _ index: Int, _ effects: inout [Effect]) {
@@ -169,14 +172,14 @@ extension StateGossip {
             return
         }
         statistics.messagesReceived += 1
-        peers[index].heardAt = now.monotonic
+        peers[index].hear(at: now.monotonic)
         let message: GossipMessage
         do { message = try GossipMessage(encoded: bytes) } catch {
             effects.append(.refused(id, .malformed(error)))
             return
         }
         if case .digest(let digest) = message {
-            if digest.wantsAnswer { send(self.digest(store, wantsAnswer: false), index, &effects) }
+            if digest.wantsAnswer { tell(self.digest(store), wantsAnswer: false, index, now, &effects) }
             return receiveDigest(digest, index, &store, now, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
@@ -223,7 +226,7 @@ extension StateGossip {
             usedEpoch = max(usedEpoch ?? 0, epoch)
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
-        guard !hasRunningNamesake(replica, at: now.monotonic) else { return }
+        guard !hasRunningNamesake(replica, store, now, &effects) else { return }
         do throws(JoinError) { try store.admit(digest) } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             var isPermanent = false
@@ -234,31 +237,29 @@ extension StateGossip {
         peers[index].isToldTruncated = false
         store.observe(closed: digest.closed, version: version, of: replica)
         store.observe(version, of: replica)
-        let direct = peers.compactMap(\.replica)
-        let own = store.replica
-        statistics.retransmissions += peers[index].receiveDigest(version)
-        for entry in store.version.entries where entry.replica != own && entry.replica != replica {
-            if store.isSealed(entry.replica, for: version) {
-                peers[index].note(entry.replica, entry.counter)
-                continue
-            }
-            let lacks = peers[index].known[entry.replica] < entry.counter
-            if lacks, peers[index].stalls(entry.replica) || !direct.contains(entry.replica) {
-                peers[index].relay(entry.replica)
-            }
-        }
-        peers[index].lastDigest = version
+        peers[index].acknowledge(version, nil)
+        peers[index].pace.reported = version
+        repair(index, of: replica, at: version, store, now.monotonic)
         effects.append(.acknowledged)
         pump(index, store, &effects)
     }
 
     /// Whether another epoch of the replica still speaks here. A copy of its disk then runs beside it, and admitting that one
     /// would end the original. A replica that has only restarted is admitted by one of its next digests.
-    private func hasRunningNamesake(_ replica: ReplicaID, at now: MonotonicTime) -> Bool {
-        peers.contains { peer in
-            guard let other = peer.replica, other.hash == replica.hash, other != replica else { return false }
-            return now - peer.heardAt < Limits.gossipInterval * 3
+    private mutating func hasRunningNamesake(
+        _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
+    ) -> Bool {
+        for (index, peer) in peers.enumerated() {
+            guard let other = peer.replica, other.hash == replica.hash, other != replica else { continue }
+            // The silence of a quiet peer says nothing until it was asked.
+            let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
+            if mayBeQuiet, peer.pace.askedAt == nil {
+                tell(digest(store), wantsAnswer: true, index, now, &effects)
+            }
+            let since: MonotonicTime = mayBeQuiet ? peer.pace.askedAt ?? now.monotonic : peer.heardAt
+            if now.monotonic - since < Limits.gossipInterval * 3 { return true }
         }
+        return false
     }
 
     private mutating func receiveAcknowledgement(

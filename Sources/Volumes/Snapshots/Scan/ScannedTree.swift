@@ -35,6 +35,8 @@ final class ScannedTree {
     /// Nodes whose content may be left over in the store.
     private var removed: Set<UInt64> = []
     private var isSaved = true
+    /// The checksum of the stamps in their file; nil without one.
+    private var savedStamps: Int?
 
     private var stampsFile: String { index.directory + "/stamps" }
     private var voidFile: String { index.directory + "/stamps.void" }
@@ -71,6 +73,7 @@ final class ScannedTree {
             if named.node.type == S_IFDIR { _ = directory(id) }
             for name in named.names { directory(name.parent).children[name.name] = id }
         }
+        savedStamps = stamps.hashValue
         return true
     }
 
@@ -179,12 +182,16 @@ final class ScannedTree {
         }
         removed = []
         do throws(FileError) {
-            try FileBytes.overwrite(index.directory + "/index", with: index.root.encoded())
-            if areStampsDue {
+            let (file, root) = (index.directory + "/index", index.root.encoded())
+            if FileBytes.read(file, limit: root.count + 1) != root {
+                try FileBytes.overwrite(file, with: root)
+            }
+            if areStampsDue, savedStamps != stamps.hashValue {
                 var bytes = ScannedTree.boot
                 bytes.reserveCapacity(bytes.count + 16 * stamps.count)
                 for (id, stamp) in stamps { withUnsafeBytes(of: (id, stamp)) { bytes += $0 } }
                 try FileBytes.overwrite(voidFile, with: bytes)
+                savedStamps = stamps.hashValue
             }
         } catch { throw DiskSpace.failure(index.directory, code: error.code) }
         areStampsDue = false

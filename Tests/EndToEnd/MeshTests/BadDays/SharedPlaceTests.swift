@@ -128,8 +128,15 @@ struct SharedPlaceTests {
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
 
             try await DataTests().join([b], to: a)
-            try await eventually("the work of a to be work of the domain", within: Self.slow) {
-                try await DataTests().volumes(b).contains { $0["volume"].text == "p/one" }
+            var seen = ""
+            try await eventually("the work of a to be work of the domain: \(seen)", within: Self.slow) {
+                if try await DataTests().volumes(b).contains(where: { $0["volume"].text == "p/one" }) {
+                    return true
+                }
+                seen = try await "\(a.mesh("ps", "--wide")) \(b.mesh("ps", "--wide"))".replacing(
+                    "\n", with: " | ")
+                try await Task.sleep(for: .seconds(1))
+                return false
             }
             let moved = try await type(a, "volume", "move", "p/one", "b")
             try #require(moved.isSuccess, "\(moved)")

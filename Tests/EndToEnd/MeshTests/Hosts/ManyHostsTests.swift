@@ -33,4 +33,47 @@ struct ManyHostsTests {
             for host in hosts { #expect(!host.nodeLog.contains("is replaced"), "\(host.nodeLog)") }
         }
     }
+
+    @Test(
+        "among seven, where four watch each one, all learn of a loss; and an unchanged volume's home writes no record"
+    )
+    func watchers() async throws {
+        try await LocalNetwork.with((0..<7).map { "h\($0)" }) { hosts in
+            let data = DataTests()
+            try await data.succeed(
+                hosts[0], "image", "import",
+                try await ImageMaker(mesh: hosts[0].mesh).make("box", ["busybox"]), "box")
+            try await data.join(Array(hosts.dropFirst()), to: hosts[0])
+            try hosts[0].mesh.write(
+                """
+                name: p
+                services:
+                  db: {image: box, command: [busybox, sleep, "9999"], stop_signal: SIGKILL, volumes: [data:/data],
+                    x-mesh: {copies: 2, hosts: [h0, h1]}}
+                volumes: {data: {}}
+
+                """, to: "compose.yaml")
+            try await data.succeed(hosts[0], "apply")
+            let home = hosts[try await data.volumes(hosts[0]).first?["host"].text == "h1" ? 1 : 0]
+            try await eventually("a copy that leaves the home's lineage as it is", within: .seconds(120)) {
+                func lineages() async throws -> String {
+                    try await home.mesh.host(
+                        "find", home.mesh.state, "-path", "*lineage*", "-type", "f", "-printf", "%i %T@ "
+                    ).output
+                }
+                let before = try await lineages()
+                guard try await home.mesh("volume", "copy", "p/data").isSuccess else { return false }
+                return try await lineages() == before && !before.isEmpty
+            }
+
+            await hosts[6].stopHard()
+            for host in hosts.dropLast() {
+                try await eventually("\(host.name) to miss h6 alone", within: .seconds(120)) {
+                    let all = try JSON(parsing: try await host.mesh("hosts", "--json").output).list
+                    return all.count == 7
+                        && all.filter { $0["instances"].number == nil }.map { $0["host"].text } == ["h6"]
+                }
+            }
+        }
+    }
 }

@@ -1,4 +1,4 @@
-// A seeded history of a domain of one to five hosts: hosts join, crash, pause, are cut off and fail to start programs, while
+// A seeded history of a domain of one to five hosts, or more: hosts join, crash, pause, are cut off and fail to start programs, while
 // specs change; then all faults end.
 
 import Identity
@@ -14,10 +14,10 @@ package struct PlacementHistory {
     /// Called with the world every quarter of a second after its faults.
     private let trace: ((PlacementWorld) -> Void)?
 
-    package init(seed: UInt64, trace: ((PlacementWorld) -> Void)? = nil) throws {
+    package init(seed: UInt64, leastHosts: Int = 1, trace: ((PlacementWorld) -> Void)? = nil) throws {
         self.trace = trace
         var random = SeededRandom(seed: seed &* 0x9E37_79B9 &+ 1)
-        let count = 1 + Int(random.next() % 5)
+        let count = leastHosts + Int(random.next() % 5)
         var capacity = PlacementSettings.Reserve()
         capacity.memory = 16 << 30
         capacity.processors = 16_000

@@ -14,7 +14,7 @@ import Workloads
 package struct PlacementWorld {
     private enum Event {
         case beat(Int)
-        case heard(of: Int, beat: UInt64, at: Int)
+        case heard(of: Int, Heartbeat, run: UInt64, at: Int)
         case hostStatus(of: Int, at: Int)
         /// A spec that was just applied on a host arrives, after that host's status.
         case spec(WorkloadName, of: Int, at: Int)
@@ -29,6 +29,11 @@ package struct PlacementWorld {
         case vanish(Int, Slot)
     }
 
+    /// A heartbeat with its headers and its acknowledgement, without its requests.
+    private static let heartbeatBytes = 250
+    /// Up to so many hosts each heartbeat brings a decision, by which changed facts are noticed.
+    private static let smallHosts = 20
+
     package private(set) var now = MonotonicTime(nanoseconds: 1_000_000_000)
     package var hosts: [SimulatedHost]
     package private(set) var tally = PlacementTally()
@@ -40,6 +45,8 @@ package struct PlacementWorld {
     /// Lost messages and orders per thousand; the state's messages are repeated a second later.
     package var lossPerMille: UInt64 = 0
     package var delayMaximum = MonotonicTime.Duration.milliseconds(10)
+    /// The time from a status to the decision, which serves for all statuses that have come by then.
+    package var decisionDelay = MonotonicTime.Duration.milliseconds(1)
     /// After so many messages one is lost; nil for none.
     package var losesAfter: Int?
     package var startDuration = MonotonicTime.Duration.milliseconds(50)
@@ -60,6 +67,23 @@ package struct PlacementWorld {
             schedule(index, at: now)
         }
         for one in hosts.indices { tell(of: one) }
+    }
+
+    /// Gives all hosts these specs, and has them run the instances in turn. That spares a large world its first placement.
+    package mutating func spread(_ specs: [PlacedSpec]) {
+        var known: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
+        for (number, spec) in specs.enumerated() {
+            known[spec.workload] = (0, spec)
+            let launch = HostPlacer.Launch(epoch: 1, version: spec.version, standing: .ready)
+            hosts[number % hosts.count].programs[Slot(spec.workload)] = .init(launch: launch, begun: now)
+        }
+        for index in hosts.indices { schedule(index, at: now) }
+        run(for: .seconds(3))
+        for index in hosts.indices {
+            hosts[index].specs = known
+            for spec in specs { hosts[index].placer.take(spec) }
+            schedule(index, at: now)
+        }
     }
 
     package mutating func duration(below most: MonotonicTime.Duration) -> MonotonicTime.Duration {
@@ -178,6 +202,7 @@ package struct PlacementWorld {
 
     private mutating func tell(of index: Int) {
         hosts[index].shown = hosts[index].placer.hostStatus
+        hosts[index].showsAt = now + hosts[index].placer.statusPause
         for other in hosts.indices where other != index { send(.hostStatus(of: index, at: other)) }
     }
 
@@ -195,29 +220,20 @@ package struct PlacementWorld {
 
     private mutating func take(_ event: Event) {
         switch event {
-        case .beat(let index):
-            guard isAwake(index, event) else { return }
-            hosts[index].beat += 1
-            measure(index)
-            let beat = hosts[index].beat
-            for other in hosts.indices where other != index && hears(other, index) {
-                guard !random.chance(perMille: lossPerMille) else { continue }
-                let delay = MonotonicTime.Duration.milliseconds(1) + duration(below: delayMaximum)
-                events.add(.heard(of: index, beat: beat, at: other), at: now + delay)
-            }
-            events.add(event, at: now + hosts[index].placer.heartbeatInterval)
-            schedule(index, at: now)
-        case .heard(let other, let beat, let index):
+        case .beat(let index): beat(index, event)
+        case .heard(let other, let beat, let run, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            // A host's counter restarts with the host; the start time in its status tells the runs apart.
             let isBack = hosts[index].placer.hear(
-                hosts[other].name, beat: beat &+ hosts[other].placer.hostStatus.begun << 32,
-                hosts[other].placer.usages, at: now)
-            if isBack { schedule(index, at: now) }
+                hosts[other].name, beat: beat.number, of: run, hosts[other].placer.usages,
+                requests: hosts[other].isEarlier ? nil : beat.requests, at: now)
+            if isBack {
+                schedule(index, at: hosts.count <= PlacementWorld.smallHosts ? now : now + decisionDelay)
+            }
+            scheduleBeat(index)
         case .hostStatus(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
             hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
-            schedule(index, at: now + .milliseconds(1))
+            schedule(index, at: now + decisionDelay)
         case .spec(let name, let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
             hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
@@ -237,6 +253,40 @@ package struct PlacementWorld {
             hosts[index].programs[slot] = nil
             schedule(index, at: now)
         }
+    }
+
+    /// After anything that may have brought a host's next heartbeat or verdict forward.
+    private mutating func scheduleBeat(_ index: Int) {
+        if let next = hosts[index].placer.next { schedule(index, at: max(next, now + .milliseconds(1))) }
+        let time = max(now, hosts[index].placer.beatsAt)
+        guard let known = hosts[index].beatsAt, time < known else { return }
+        hosts[index].beatsAt = time
+        events.add(.beat(index), at: time)
+    }
+
+    private mutating func beat(_ index: Int, _ event: Event) {
+        guard hosts[index].beatsAt ?? now <= now, isAwake(index, event) else { return }
+        measure(index)
+        hosts[index].placer.stayAwake(at: now)
+        if let beat = hosts[index].placer.beat(at: now) {
+            hosts[index].placer.hear(hosts[index].name, beat: beat.number, at: now)
+            // The names are h0, h1 and so on.
+            let named: [Int]? =
+                hosts[index].isEarlier ? nil : beat.recipients?.compactMap { Int($0.dropFirst()) }
+            let recipients: [Int] = (named ?? Array(hosts.indices)).filter { $0 != index }
+            let bytes: Int = PlacementWorld.heartbeatBytes + beat.requests.item.encoded().count
+            tally.heartbeatBytes += bytes * recipients.count
+            for other in recipients where hears(other, index) && !random.chance(perMille: lossPerMille) {
+                let delay = MonotonicTime.Duration.milliseconds(1) + duration(below: delayMaximum)
+                events.add(
+                    .heard(of: index, beat, run: hosts[index].placer.hostStatus.begun, at: other),
+                    at: now + delay)
+            }
+        }
+        hosts[index].beatsAt = hosts[index].placer.beatsAt
+        events.add(event, at: hosts[index].placer.beatsAt)
+        if hosts.count <= PlacementWorld.smallHosts { schedule(index, at: now) }
+        scheduleBeat(index)
     }
 
     private mutating func settle(_ index: Int, _ slot: Slot, _ epoch: UInt64, _ event: Event) {
@@ -311,9 +361,15 @@ package struct PlacementWorld {
             tally.overbooked.append("\(hosts[index].name) at \(now.nanoseconds / 1_000_000) ms")
         }
         for order in orders where !random.chance(perMille: lossPerMille) { carryOut(order, index) }
-        if hosts[index].placer.hostStatus != hosts[index].shown { tell(of: index) }
+        if hosts[index].placer.hostStatus != hosts[index].shown {
+            if now < hosts[index].showsAt {
+                schedule(index, at: hosts[index].showsAt)
+            } else {
+                tell(of: index)
+            }
+        }
         if now < hosts[index].listensUntil { schedule(index, at: hosts[index].listensUntil) }
-        if let next = hosts[index].placer.next { schedule(index, at: max(next, now + .milliseconds(1))) }
+        scheduleBeat(index)
     }
 
     private mutating func carryOut(_ order: HostPlacer.Order, _ index: Int) {
@@ -351,8 +407,9 @@ package struct PlacementWorld {
     /// The differences between the specs and the running programs; empty once there are none.
     package var shortcomings: [String] {
         var wanted: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
-        for host in hosts {
-            for (name, known) in host.specs where known.stamp > wanted[name]?.stamp ?? 0 {
+        // Specs with the stamp 0 are the same on all hosts.
+        for host in stamp == 0 ? [hosts[0]] : hosts {
+            for (name, known) in host.specs where wanted[name].map({ known.stamp > $0.stamp }) ?? true {
                 wanted[name] = known
             }
         }
@@ -367,11 +424,13 @@ package struct PlacementWorld {
             for (slot, program) in host.programs {
                 found[slot, default: []].append(host.name)
                 // An older instance goes on where the newer one has failed.
-                let isStopped = hosts.contains { other in
-                    let refusal = other.placer.hostStatus.refusals[slot.workload]
-                    return refusal?.version == slots[slot]
-                        && refusal?.kind == .failed
-                }
+                let isStopped =
+                    program.launch.version != slots[slot]
+                    && hosts.contains { other in
+                        let refusal = other.placer.hostStatus.refusals[slot.workload]
+                        return refusal?.version == slots[slot]
+                            && refusal?.kind == .failed
+                    }
                 if program.launch.version != slots[slot], !isStopped {
                     problems.append("\(slot) runs by another wish")
                 }

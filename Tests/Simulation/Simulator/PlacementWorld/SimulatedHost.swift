@@ -27,7 +27,12 @@ package struct SimulatedHost {
     package var deafUntil = MonotonicTime(nanoseconds: 0)
     /// The host's side of a partition.
     package var side = 0
-    package var beat: UInt64 = 0
+    /// Whether it is of 0.2.0, whose heartbeats go to all and ask for nothing.
+    package var isEarlier = false
+    /// When its next heartbeat is due; nil before the first.
+    var beatsAt: MonotonicTime?
+    /// When its next status may be sent.
+    var showsAt = MonotonicTime(nanoseconds: 0)
     /// Specs with their stamps, as its replica of the state has them.
     package var specs: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
     /// Until this time the newly started host decides nothing.
@@ -47,6 +52,7 @@ package struct SimulatedHost {
 package struct PlacementTally {
     package var starts = 0
     package var ends = 0
+    package var heartbeatBytes = 0
     /// Why programs were ended, with how often.
     package var reasons: [String: Int] = [:]
     /// Each time a host had promised more than it has.

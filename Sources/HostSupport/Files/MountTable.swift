@@ -1,10 +1,9 @@
-import HostSupport
 import Workloads
 
 /// Parses `/proc/self/mountinfo`.
-enum MountTable {
+package enum MountTable {
     /// The mount points at and below a path without links, each without that path.
-    static func points(within path: String) -> [String] {
+    package static func points(within path: String) -> [String] {
         let table: [UInt8] = (try? FileContent.read("/proc/self/mountinfo", atMost: 16 << 20)) ?? []
         return Set(places(table).filter { $0.isWithin(path: path) }).sorted().map {
             String($0.dropFirst(path.count))
@@ -12,7 +11,7 @@ enum MountTable {
     }
 
     /// The mount points.
-    static func places(_ table: [UInt8]) -> [String] {
+    package static func places(_ table: [UInt8]) -> [String] {
         table.split(separator: 10).compactMap { line in
             let fields = line.split(separator: 32, maxSplits: 5)
             return fields.count > 5 ? String(decoding: plain(fields[4]), as: UTF8.self) : nil

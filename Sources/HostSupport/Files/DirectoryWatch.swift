@@ -3,13 +3,12 @@
 // The kernel reports no write by a mapping or by AIO until its file is closed, and none through a name in another directory.
 
 import Glibc
-import HostSupport
 import SystemIO
 
-final class DirectoryWatch {
+package final class DirectoryWatch {
     /// The reason why changes can't be followed.
-    struct Obstacle: Error {
-        let reason: CommandError
+    package struct Obstacle: Error {
+        package let reason: CommandError
     }
 
     /// The file systems on which every change goes through this kernel.
@@ -19,11 +18,11 @@ final class DirectoryWatch {
     private static let events = UInt32(
         IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_MOVED_FROM | IN_MOVED_TO | IN_CREATE | IN_DELETE)
     /// With more changed names than this, a scan of everything costs little more.
-    static let namesMaximum = 100_000
+    package static let namesMaximum = 100_000
     private static let bufferBytes = 64 << 10
 
     /// Has input when `drain` is due.
-    let descriptor: Int32
+    package let descriptor: Int32
     private let watchesMaximum: Int
     private var nodes: [Int32: UInt64] = [:]
     /// By the directory's node. An empty name stands for the directory itself.
@@ -33,12 +32,12 @@ final class DirectoryWatch {
     private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
 
     /// Half of the user's watches, since other programs need some.
-    static var allowance: Int {
+    package static var allowance: Int {
         let limit = FileBytes.text("/proc/sys/fs/inotify/max_user_watches")
         return (limit.flatMap { Int($0.filter(\.isNumber)) } ?? 8_192) / 2
     }
 
-    init(watchesMaximum: Int) throws {
+    package init(watchesMaximum: Int) throws {
         self.watchesMaximum = watchesMaximum
         descriptor = inotify_init1(O_NONBLOCK | O_CLOEXEC)
         guard descriptor >= 0 else {
@@ -55,7 +54,7 @@ final class DirectoryWatch {
     }
 
     /// - Returns: the watch's number, which stays the same for as long as that very directory is watched.
-    func add(_ directory: Int32, as node: UInt64) throws -> Int32 {
+    package func add(_ directory: Int32, as node: UInt64) throws -> Int32 {
         let number = inotify_add_watch(descriptor, "/proc/self/fd/\(directory)", DirectoryWatch.events)
         if number >= 0 { nodes[number] = node }
         guard number >= 0, nodes.count <= watchesMaximum else {
@@ -68,14 +67,14 @@ final class DirectoryWatch {
     }
 
     /// Does nothing where the watch has since been added for another node.
-    func remove(_ number: Int32, of node: UInt64) {
+    package func remove(_ number: Int32, of node: UInt64) {
         guard nodes[number] == node else { return }
         nodes[number] = nil
         inotify_rm_watch(descriptor, number)
     }
 
     /// Empties the kernel's queue, which is short.
-    func drain() {
+    package func drain() {
         // A program may be quicker than this loop.
         for _ in 0..<256 {
             let size = read(descriptor, buffer, DirectoryWatch.bufferBytes)
@@ -103,7 +102,7 @@ final class DirectoryWatch {
     }
 
     /// The changes since the last call; nil where some are unknown.
-    func take() -> [UInt64: Set<[UInt8]>]? {
+    package func take() -> [UInt64: Set<[UInt8]>]? {
         drain()
         defer { (changes, count, isLost) = ([:], 0, false) }
         return isLost ? nil : changes
@@ -112,7 +111,7 @@ final class DirectoryWatch {
     // MARK: Mounts
 
     /// The lines of `/proc/self/mountinfo` for the mounts that hold these paths or lie beneath them. No event reports a new one.
-    static func mounts(of paths: [String], in table: [UInt8]) throws -> [[UInt8]] {
+    package static func mounts(of paths: [String], in table: [UInt8]) throws -> [[UInt8]] {
         let mounts = table.split(separator: 10).map { line in
             let place = MountTable.places(Array(line)).first ?? ""
             return (line: Array(line), prefix: place == "/" ? place : place + "/")

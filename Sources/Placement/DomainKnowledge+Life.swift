@@ -1,0 +1,233 @@
+// Which hosts live. A host's silence counts only while it is awaited; `HostWatch` tells how the awaited ones are asked.
+//
+// Where many hosts fall silent at once, the cause is more likely a network or an overload than their death. Their assignments are
+// then held, and released one host after the other.
+
+import Identity
+import Primitives
+import Workloads
+
+extension DomainKnowledge {
+    /// Scales a duration with the number of hosts. Those of earlier releases send heartbeats less often in a large domain.
+    private func paced(_ duration: MonotonicTime.Duration) -> MonotonicTime.Duration {
+        let most = Limits.heartbeatsPerSecond
+        return duration * max(most, UInt64(hosts.count)) / most
+    }
+
+    /// After a false alarm a host has twice the time, so that a link that fails again and again starts programs once.
+    private func silenceLimit(of known: KnownHost) -> MonotonicTime.Duration {
+        let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadyDuration } ?? false
+        let isPaced = known.beats == 0 || earlier.contains(known.hostStatus.host)
+        let usual = isPaced ? paced(Limits.hostSilenceTimeout) : Limits.hostSilenceTimeout
+        return usual * max(slowdown, known.slowdown, isUnsteady ? 2 : 1)
+    }
+
+    /// The host's silence counts from this time on.
+    mutating func expect(_ host: String, since time: MonotonicTime) {
+        guard var known = hosts[host] else { return }
+        known.heardAt = time
+        known.silenceLimit = silenceLimit(of: known)
+        hosts[host] = known
+        awaited.insert(host)
+    }
+
+    mutating func hear(
+        _ host: String, beat: UInt64, of run: UInt64?, _ usages: [Slot: InstanceScaler.Usage],
+        at now: MonotonicTime
+    ) -> Bool {
+        guard let known = hosts[host], known.beat != beat else { return false }
+        // Heartbeats and statuses travel apart. The assignments of a former run mustn't live on by the heartbeats of the next.
+        if let run, run != known.hostStatus.begun {
+            hosts[host]?.earlyBeat = (run, beat, now)
+            return false
+        }
+        let wasAlive = isAlive(host, at: now)
+        hosts[host]?.usages = usages
+        hosts[host]?.beat = beat
+        hosts[host]?.beats += 1
+        hosts[host]?.hasRestarted = false
+        if known.beats + 1 == DomainKnowledge.surelyLiving { noteServing(known.hostStatus) }
+        let usual = Limits.hostSilenceTimeout
+        if known.beats > 0, !known.hasRestarted, awaited.contains(host),
+            (usual..<usual * 2).contains(now - known.heardAt)
+        {
+            hosts[host]?.falseAlarmAt = now
+        }
+        expect(host, since: now)
+        if neighbours?.contains(host) == false, !earlier.contains(host) { awaited.remove(host) }
+        anyHeardAt = now
+        return known.beats == 0 || !wasAlive || dead.contains(host)
+    }
+
+    func isAlive(_ host: String, at now: MonotonicTime) -> Bool {
+        guard let known = hosts[host] else { return false }
+        return now < known.deadline || !awaited.contains(host)
+    }
+
+    /// Whether this host knows of others, and has yet to hear any of them.
+    var isAlone: Bool { !absent.isEmpty && hasHeardNobody }
+    var hasHeardNobody: Bool { !hosts.isEmpty && hosts.values.allSatisfy { $0.beats == 0 } }
+
+    // MARK: This host's own lateness
+
+    /// The dead stay dead. Their old assignments would otherwise end the instances that have replaced them.
+    mutating func wakeUp(at now: MonotonicTime) {
+        for host in awaited {
+            expect(host, since: now)
+            if dead.contains(host) { hosts[host]?.silenceLimit = .seconds(0) }
+        }
+    }
+
+    mutating func slow(to factor: UInt64) {
+        defer { slowdown = factor }
+        guard factor > slowdown else { return }
+        for host in awaited.subtracting(dead) {
+            guard let limit = hosts[host]?.silenceLimit else { continue }
+            hosts[host]?.silenceLimit = max(limit, Limits.hostSilenceTimeout * factor)
+        }
+    }
+
+    // MARK: The ring
+
+    /// When a silent host is reported to all others; nil for one that isn't awaited.
+    func overdueTime(of host: String) -> MonotonicTime? {
+        guard awaited.contains(host), let known = hosts[host] else { return nil }
+        return max(known.heardAt, known.deadline.before(Limits.refutationDuration))
+    }
+
+    func isOverdue(_ host: String, at now: MonotonicTime) -> Bool {
+        overdueTime(of: host).map { $0 <= now } ?? false
+    }
+
+    /// The hosts that the others would have to be told of, if they were overdue.
+    var reportable: [String] {
+        guard neighbours != nil else { return [] }
+        return awaited.filter { !dead.contains($0) && !earlier.contains($0) && hosts[$0]?.beats != 0 }
+    }
+
+    /// Another host misses this one.
+    ///
+    /// - Returns: whether it is awaited for that reason.
+    mutating func suspect(_ host: String, at now: MonotonicTime) -> Bool {
+        let since = (now + Limits.refutationDuration).before(Limits.hostSilenceTimeout)
+        guard let known = hosts[host], !awaited.contains(host), known.heardAt <= since else { return false }
+        expect(host, since: since)
+        return true
+    }
+
+    /// Chooses the neighbours again.
+    ///
+    /// - Parameter turn: any number that grows by 1 with each call.
+    /// - Returns: the hosts that the next heartbeat asks; nil where all hosts watch each other.
+    mutating func ask(from own: String, turn: UInt64, at now: MonotonicTime) -> Set<String>? {
+        guard hosts.count > Limits.watchedHosts else {
+            neighbours = nil
+            for host in hosts.keys where !awaited.contains(host) { expect(host, since: now) }
+            return nil
+        }
+        if ring.isEmpty {
+            let slot = Slot(WorkloadName.domainStore)
+            let start = HostRanking.rank(own, for: slot)
+            ring = hosts.keys.map { (HostRanking.rank($0, for: slot) &- start, $0) }.sorted(by: <).map(\.1)
+        }
+        let chosen = Set(nearest(in: ring, at: now) + nearest(in: ring.reversed(), at: now))
+        neighbours = chosen
+        var further = chosen
+        if turn % Limits.probeBeats == 0 {
+            further.insert(ring[Int(turn / Limits.probeBeats % UInt64(ring.count))])
+        }
+        for host in further where !awaited.contains(host) { expect(host, since: now) }
+        let lost = dead.sorted()
+        let count = min(lost.count, Limits.askedDeadMaximum)
+        let inTurn = (0..<count).map { lost[(Int(turn % UInt64(lost.count)) * count + $0) % lost.count] }
+        return awaited.subtracting(dead).union(inTurn).subtracting(earlier)
+    }
+
+    /// Each host that has just fallen silent widens the watch, so that a long gap in the ring is found in a few rounds.
+    private func nearest(in side: some Sequence<String>, at now: MonotonicTime) -> [String] {
+        var (found, wanted) = ([String](), Limits.watchedHosts / 2)
+        for host in side where !earlier.contains(host) {
+            guard found.count < wanted else { break }
+            if !isOverdue(host, at: now) {
+                found.append(host)
+            } else if let known = hosts[host], known.beats > 0, now - known.deadline < Limits.returnDuration {
+                wanted += 2
+            }
+        }
+        return found
+    }
+
+    // MARK: Verdicts
+
+    /// When the next living host is taken for dead if it stays silent, or the next absent one's assignments end.
+    var nextSilence: MonotonicTime? {
+        let next: MonotonicTime? = awaited.reduce(nil) { next, name in
+            dead.contains(name) ? next : .earlier(next, hosts[name]?.deadline)
+        }
+        return absent.reduce(next) { next, name in
+            .earlier(next, held[name] ?? hosts[name].map { $0.heardAt + paced(Limits.returnDuration) })
+        }
+    }
+
+    mutating func noteLiving(at now: MonotonicTime) {
+        let dead = awaited.filter { !isAlive($0, at: now) }
+        held = held.filter { dead.contains($0.key) && now < $0.value }
+        hold(dead.subtracting(self.dead), at: now)
+        let absent = awaited.filter { name in
+            held[name] != nil
+                || hosts[name].map { $0.beats == 0 && now - $0.heardAt < paced(Limits.returnDuration) }
+                    == true
+        }
+        guard dead != self.dead || absent != self.absent || areHostsChanged else { return }
+        living = Set(hosts.keys).subtracting(dead)
+        (self.dead, self.absent, areHostsChanged, changedAt) = (dead, absent, false, now)
+        doubtAll()
+    }
+
+    private mutating func hold(_ lost: Set<String>, at now: MonotonicTime) {
+        let heard: [String] = lost.filter { hosts[$0]?.beats != 0 }.sorted()
+        guard !heard.isEmpty else { return }
+        let silent: Int = awaited.count { name in
+            guard let known = hosts[name], known.beats > 0 else { return false }
+            return isOverdue(name, at: now) && now - known.deadline < Limits.massSilenceDuration
+        }
+        let isDeaf: Bool = now - anyHeardAt >= Limits.refutationDuration
+        guard silent >= Limits.massSilenceHostsMinimum, silent * 3 > hosts.count + 1 || isDeaf else { return }
+        let step = min(Limits.releaseIntervalMaximum, Limits.releaseDuration / UInt64(hosts.count))
+        for host in heard {
+            held[host] = max(held.values.max().map { $0 + step } ?? now, now + Limits.holdDuration)
+        }
+    }
+}
+
+extension MonotonicTime {
+    fileprivate func before(_ duration: Duration) -> MonotonicTime {
+        MonotonicTime(nanoseconds: nanoseconds - min(nanoseconds, duration.nanoseconds))
+    }
+}
+
+extension Limits {
+    /// A host that is silent for this long is taken for dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
+    package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
+    /// The last part of that time, in which all hosts ask the silent one.
+    static let refutationDuration = MonotonicTime.Duration.milliseconds(1_500)
+    /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
+    static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
+    /// How long this host waits after its start to hear from the hosts that it knows from the disk.
+    package static let returnDuration = MonotonicTime.Duration.seconds(8)
+    /// Beyond so many hosts, those of earlier releases share this number of heartbeats a second.
+    static let heartbeatsPerSecond: UInt64 = 100
+    /// The number of a host's neighbours in the ring.
+    static let watchedHosts = 4
+    /// The heartbeats between two that ask a further host.
+    static let probeBeats: UInt64 = 4
+    /// The most dead hosts that one heartbeat asks.
+    static let askedDeadMaximum = 8
+    /// Assignments are held where so many hosts have fallen silent within that time: over a third of all, or all that are watched.
+    static let massSilenceHostsMinimum = 3
+    static let massSilenceDuration = MonotonicTime.Duration.seconds(30)
+    /// The first host's assignments are held for so long. The others follow at intervals, all within about `releaseDuration`.
+    package static let holdDuration = MonotonicTime.Duration.seconds(15)
+    static let releaseIntervalMaximum = MonotonicTime.Duration.seconds(5)
+    static let releaseDuration = MonotonicTime.Duration.seconds(100)
+}

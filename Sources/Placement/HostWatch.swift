@@ -1,0 +1,202 @@
+// Which hosts get this host's heartbeats, and whose it awaits. Pure.
+//
+// Theory of operation
+//
+//   Up to five hosts all watch each other. More form a ring, by the hashes of their names, and each watches two on either side:
+//
+//     a neighbour is overdue ──▶ the next heartbeat goes to all, and names it as missed ──▶ every host awaits it
+//                                            the missed host reads its name ──▶ it sends a heartbeat to all
+//
+//   So a host counts as dead only for those that have asked it themselves, in vain. A heartbeat names the hosts that its sender
+//   awaits, and those answer, whatever their own view of the ring. Now and then one further host is asked in turn, which makes up
+//   for lost reports. Hosts of earlier releases send to all, and get every heartbeat.
+//
+//   A host whose own heartbeats leave late, or are slow to come back from its replica, gives the others more time, and asks for more.
+//   After Dadgar, Phillips and Currey: Lifeguard (2018).
+
+import Identity
+import Primitives
+import Workloads
+
+/// The part of a heartbeat that asks for others.
+package struct HeartbeatRequests: Hashable, Sendable {
+    /// The hosts that are to answer; nil for all.
+    package var asked: [String]?
+    /// The hosts that are overdue at the sender.
+    package var missed: [String] = []
+    /// The factor by which the sender is to get more time, since it is late itself.
+    package var slowdown: UInt64 = 1
+
+    package var item: CBOR { .array([asked.map(CBOR.texts) ?? .null, .texts(missed), .unsigned(slowdown)]) }
+}
+
+extension HeartbeatRequests {
+    package init?(_ item: CBOR) {
+        guard let parts = item.asArray, parts.count >= 3, let missed = parts[1].asArray,
+            let slowdown = parts[2].asUnsigned
+        else { return nil }
+        self.init(
+            asked: parts[0].asArray?.compactMap(\.asText), missed: missed.compactMap(\.asText),
+            slowdown: slowdown)
+    }
+}
+
+package struct Heartbeat: Sendable {
+    package let number: UInt64
+    /// Nil for all hosts.
+    package let recipients: [String]?
+    package let requests: HeartbeatRequests
+}
+
+struct HostWatch: Sendable {
+    var number: UInt64
+    /// Nil before the first heartbeat.
+    var dueAt: MonotonicTime?
+    var sentAt = MonotonicTime(nanoseconds: 0)
+    /// Heartbeats that are still to go to all hosts, and when the next one may.
+    var broadcastsLeft = 0
+    var broadcastsAt = MonotonicTime(nanoseconds: 0)
+    /// The number of heartbeats that each host that has asked is still to get.
+    var owed: [String: Int] = [:]
+    /// Overdue hosts that all were told of, by this host or another.
+    var reported: Set<String> = []
+    /// The first heartbeat that hasn't come back yet.
+    var unreturned: (number: UInt64, sentAt: MonotonicTime)?
+    var wasLate = false
+    var punctualBeats = 0
+}
+
+extension HostPlacer {
+    /// When `beat` is due.
+    package var beatsAt: MonotonicTime {
+        let overdueAt: MonotonicTime? = knowledge.reportable.filter { !watch.reported.contains($0) }
+            .compactMap(knowledge.overdueTime).min()
+        return min(
+            watch.dueAt ?? watch.sentAt,
+            overdueAt.map { max($0, earliestBeat) } ?? watch.dueAt ?? watch.sentAt)
+    }
+
+    private var earliestBeat: MonotonicTime { watch.sentAt + Limits.heartbeatSlack * knowledge.slowdown }
+
+    /// Has the next heartbeats go to all hosts, since they say something new.
+    package mutating func broadcast(at now: MonotonicTime) {
+        watch.broadcastsLeft = 2
+        hurry(at: now)
+    }
+
+    private mutating func hurry(at now: MonotonicTime) {
+        watch.dueAt = watch.dueAt.map { min($0, max(now, earliestBeat)) }
+    }
+
+    /// This host's next heartbeat; nil if none is due.
+    package mutating func beat(at now: MonotonicTime) -> Heartbeat? {
+        guard beatsAt <= now else { return nil }
+        judgeOwnLateness(at: now)
+        watch.number += 1
+        (watch.sentAt, watch.dueAt) = (now, now + Limits.heartbeatInterval)
+        watch.unreturned = watch.unreturned ?? (watch.number, now)
+        let owed: [String] = Array(watch.owed.keys)
+        watch.owed = watch.owed.mapValues { $0 - 1 }.filter { $0.value > 0 }
+        guard let asked = knowledge.ask(from: hostStatus.host, turn: watch.number, at: now) else {
+            watch.broadcastsLeft = 0
+            return Heartbeat(
+                number: watch.number, recipients: nil,
+                requests: HeartbeatRequests(slowdown: knowledge.slowdown))
+        }
+        let overdue = Set(knowledge.reportable.filter { knowledge.isOverdue($0, at: now) })
+        if !overdue.isSubset(of: watch.reported) { watch.broadcastsLeft = max(watch.broadcastsLeft, 1) }
+        watch.reported = overdue.union(watch.reported.filter(knowledge.reportable.contains))
+        let isMost: Bool = asked.count > max(Limits.askedHostsMaximum, knowledge.hosts.count / 2)
+        let requests = HeartbeatRequests(
+            asked: isMost ? nil : asked.sorted(), missed: overdue.sorted(), slowdown: knowledge.slowdown)
+        if watch.broadcastsLeft > 0, watch.broadcastsAt <= now {
+            watch.broadcastsLeft -= 1
+            watch.broadcastsAt = now + Limits.heartbeatInterval / 2 * knowledge.slowdown
+            return Heartbeat(number: watch.number, recipients: nil, requests: requests)
+        }
+        // A clone has this host's own name.
+        let recipients: Set<String> = asked.union(owed + deciders + [hostStatus.host]).union(
+            knowledge.earlier)
+        return Heartbeat(number: watch.number, recipients: recipients.sorted(), requests: requests)
+    }
+
+    /// The hosts that decide the numbers of this host's autoscaled instances, and so need their usages.
+    private var deciders: [String] {
+        Set(usages.keys.map { Slot($0.workload) }).compactMap { slot in
+            knowledge.living.min { HostRanking.rank($0, for: slot) < HostRanking.rank($1, for: slot) }
+        }
+    }
+
+    /// Takes the requests of another host's heartbeat.
+    mutating func follow(_ requests: HeartbeatRequests, of host: String, at now: MonotonicTime) {
+        let own: String = hostStatus.host
+        watch.reported.remove(host)
+        knowledge.hosts[host]?.slowdown = min(requests.slowdown, Limits.statedSlowdownMaximum)
+        // Two answers, so that a request that comes just after a heartbeat leaves no gap.
+        if requests.asked?.contains(own) != false,
+            watch.owed.count < knowledge.hosts.count + Limits.askedHostsMaximum
+        {
+            watch.owed[host] = 2
+        }
+        for name in requests.missed {
+            if name == own {
+                watch.broadcastsLeft = max(watch.broadcastsLeft, 1)
+                hurry(at: now)
+            } else if knowledge.suspect(name, at: now) {
+                watch.reported.insert(name)
+                hurry(at: now)
+            }
+        }
+    }
+
+    /// Hosts align their heartbeats, so that each wakes once for all of them.
+    mutating func align(at now: MonotonicTime) {
+        if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
+    }
+
+    // MARK: This host's own lateness
+
+    /// A heartbeat of this host has come back from its replica.
+    mutating func hearOwn(beat: UInt64, at now: MonotonicTime) {
+        guard let first = watch.unreturned, (first.number...watch.number).contains(beat) else { return }
+        if now - first.sentAt >= Limits.latenessMinimum { watch.wasLate = true }
+        watch.unreturned = beat == watch.number ? nil : (watch.number, watch.sentAt)
+    }
+
+    private mutating func judgeOwnLateness(at now: MonotonicTime) {
+        let times: [MonotonicTime] = [watch.dueAt, watch.unreturned?.sentAt].compactMap { $0 }
+        let isLate: Bool = watch.wasLate || times.contains { now - $0 >= Limits.latenessMinimum }
+        watch.wasLate = false
+        watch.punctualBeats = isLate ? 0 : watch.punctualBeats + 1
+        if isLate {
+            knowledge.slow(to: min(knowledge.slowdown + 1, Limits.slowdownMaximum))
+        } else if watch.punctualBeats > Limits.punctualBeatsMinimum {
+            knowledge.slow(to: max(knowledge.slowdown - 1, 1))
+        }
+    }
+
+    /// The least time between two statuses of this host. Each goes to all others, so a large or late domain gathers changes.
+    package var statusPause: MonotonicTime.Duration {
+        guard knowledge.hosts.count > Limits.watchedHosts else { return .seconds(0) }
+        return min(
+            Limits.statusPausePerHost * UInt64(knowledge.hosts.count) * knowledge.slowdown,
+            Limits.statusPauseMaximum)
+    }
+}
+
+extension Limits {
+    package static let heartbeatInterval = MonotonicTime.Duration.seconds(1)
+    /// A heartbeat may leave so much before its time, and no sooner after the last one.
+    static let heartbeatSlack = MonotonicTime.Duration.milliseconds(250)
+    /// A heartbeat that awaits more hosts than this, and most of the domain, asks all instead of naming them.
+    static let askedHostsMaximum = 16
+    /// A host counts itself as late when its own heartbeat takes so long to leave, or to come back.
+    static let latenessMinimum = MonotonicTime.Duration.milliseconds(500)
+    /// Each late heartbeat adds 1 to the factor of a host's timeouts. After so many punctual ones, each further one takes 1 away.
+    static let slowdownMaximum: UInt64 = 8
+    static let punctualBeatsMinimum = 5
+    /// A host that dies while it is late is missed after at most so many times the usual silence.
+    static let statedSlowdownMaximum: UInt64 = 4
+    static let statusPausePerHost = MonotonicTime.Duration.milliseconds(5)
+    static let statusPauseMaximum = MonotonicTime.Duration.seconds(1)
+}

@@ -1,0 +1,51 @@
+// Wakes the sites' agent when the runner's state changes, or a file in the directories of orders and certificates.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import SystemIO
+import Workloads
+
+struct SiteChanges {
+    /// The time between two looks where the kernel or the runner can't report changes.
+    private static let blindMilliseconds = 250
+
+    private(set) var pace = LookPace(at: monotonicMilliseconds())
+    private let paths: MeshPaths
+    private var revisions: RevisionWatch
+    private let files: DirectoryWatch? = try? DirectoryWatch(watchesMaximum: 64)
+    private var seesAll = false
+
+    init(_ paths: MeshPaths) {
+        self.paths = paths
+        revisions = RevisionWatch(paths)
+    }
+
+    /// Call it before the directories are read. For one that is missing, the nearest one above it is watched.
+    mutating func watch(_ directories: [String]) {
+        if !revisions.isOpen { revisions = RevisionWatch(paths) }
+        seesAll = directories.allSatisfy { path in
+            let above = sequence(first: path) { $0.count > 1 ? FilePath.directory(of: $0) : nil }
+            let directory: Int32 = open(
+                above.first { FileStatus($0) != nil } ?? path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            defer { close(directory) }
+            return (try? files?.add(directory, as: 0)) != nil
+        }
+    }
+
+    /// - Returns: whether something has changed.
+    mutating func wait(milliseconds: Int) -> Bool {
+        var polled = [revisions.descriptor, files?.descriptor ?? -1].map(Poll.Source.input)
+        let longest: Int = seesAll && revisions.isOpen ? .max : SiteChanges.blindMilliseconds
+        guard Poll.wait(for: &polled, milliseconds: max(0, min(milliseconds, longest))) == .ready else {
+            return false
+        }
+        // Changes come in bursts.
+        usleep(50_000)
+        revisions.waitForChange(milliseconds: 0)
+        _ = files?.take()
+        pace.noteChange(at: monotonicMilliseconds())
+        return true
+    }
+}
