@@ -38,9 +38,7 @@ package enum MeshProcess {
                 try StandardOutput.write(Array(list.utf8))
                 exit(0)
             }
-            if let failure = UnknownCommand.failure(CommandLine.arguments.dropFirst()) { throw failure }
-            var command = try Mesh.parseAsRoot()
-            try command.run()
+            try runCommand(Array(CommandLine.arguments.dropFirst()))
             exit(0)
         } catch let failure as CommandError {
             StandardError.write("mesh: \(failure)\n")
@@ -56,6 +54,18 @@ package enum MeshProcess {
             exit(64)
         }
     }
+
+    private static func runCommand(_ words: [String]) throws {
+        if words == [ReceivedCommand.subcommand] { return try ReceivedCommand.run() }
+        if words.count == 2, words[0] == HostsAdd.memberSubcommand {
+            return try HostsAdd.answerAsMember(of: words[1])
+        }
+        if let failure = UnknownCommand.failure(words) { throw failure }
+        var command = try Mesh.parseAsRoot()
+        if let host = try SSHHost.named() { try RemoteCommand(host: host, words: words).run(command) }
+        RemoteCommand.endWithConnection()
+        try command.run()
+    }
 }
 
 struct Mesh: ParsableCommand {
@@ -63,6 +73,8 @@ struct Mesh: ParsableCommand {
         commandName: "mesh",
         abstract: "Run compose files and other programs on one machine or on several.",
         discussion: """
+            With MESH_HOST=ssh://USER@MACHINE a command runs on that machine.
+
             Exit codes: 0 done; 1 a negative result or a failure; 2 a config file is wrong;
             64 wrong use of this command.
             """,
@@ -79,5 +91,6 @@ struct Mesh: ParsableCommand {
             Upgrade.self, Eject.self, Config.self, Reload.self, Shutdown.self, Trust.self,
             IdentityCommand.self,
             NodeCommand.self, Completion.self,
+            Up.self, Down.self, Start.self, Pull.self, Build.self, Cp.self,
         ] + CommandList.olderSpellings)
 }

@@ -22,6 +22,7 @@ struct Status: Command {
         completion: .workloads)
     var workload: String?
 
+    @OptionGroup var fold: FoldOptions
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
@@ -42,8 +43,12 @@ struct Status: Command {
                 text: "No workload runs in \(paths.runtime). Start one with mesh-launch.\n"
                     + host.troubleLines)
         }
+        let shown: [Instance] = instances.filter {
+            workload != nil || !$0.isReady || !fold.folds($0.workload)
+        }
         return CommandOutput(
-            text: StatusReport.text(instances, host, isDetailed: workload != nil), exitCode: exitCode)
+            text: StatusReport.text(shown, host, isDetailed: workload != nil)
+                + fold.note(on: instances.count - shown.count), exitCode: exitCode)
     }
 
     /// Nil where the answer is this host's.

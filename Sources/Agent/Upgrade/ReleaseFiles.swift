@@ -91,7 +91,7 @@ package final class HeldFile {
     private let descriptor: Int32
     private let path: String
 
-    init(_ path: String) throws(CommandError) {
+    package init(_ path: String) throws(CommandError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         var status = stat()
         guard descriptor >= 0, fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
@@ -106,7 +106,7 @@ package final class HeldFile {
     deinit { close(descriptor) }
 
     /// Reads the file in pieces from its beginning. An empty piece marks the end.
-    func pieces() -> () throws -> [UInt8] {
+    package func pieces() -> () throws -> [UInt8] {
         var offset: off_t = 0
         return { [self] in
             let piece = try [UInt8](unsafeUninitializedCapacity: 1 << 18) { buffer, filled in

@@ -190,3 +190,24 @@ extension ComposePlan {
         configuration.needs = needs
     }
 }
+
+extension ComposeValue {
+    /// The project with `network_mode: service:NAME` in place of each `container:NAME` that means one of its services.
+    func namingServices(ofProject project: String) -> ComposeValue {
+        guard var services = self["services"] else { return self }
+        let all: [Entry] = services.entries
+        for entry in all {
+            guard let mode = entry.value["network_mode"], let text = mode.text, text.hasPrefix("container:"),
+                let owner = all.first(where: { other in
+                    let names: [String] =
+                        other.value["container_name"]?.text.map { [$0] }
+                        ?? ["-", "_"].map { [project, other.key, "1"].joined(separator: $0) }
+                    return names.contains { text == "container:" + $0 }
+                })
+            else { continue }
+            let named: ComposeValue = mode.with(.text("service:" + owner.key, isPlain: false))
+            services = services.setting(entry.key, to: entry.value.setting("network_mode", to: named))
+        }
+        return setting("services", to: services)
+    }
+}

@@ -64,7 +64,9 @@ package struct ComposeProject: Sendable {
         let named = try loader.name(in: trees, directory: directory)
         loader.writtenName = named
         loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProject.normalized(named)
-        let (root, steps) = try ComposeSteps.expanded(try loader.joined(trees))
+        let joined: ComposeValue = try loader.joined(trees)
+        let (root, steps) = try ComposeSteps.expanded(
+            joined.namingServices(ofProject: ComposeProject.normalized(named)))
         // An unreadable `profiles` would leave its service without profiles, and so start it.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")

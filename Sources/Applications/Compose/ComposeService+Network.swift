@@ -55,7 +55,13 @@ extension ComposeService {
         case "host":
             throw value.note(
                 "a service has a network of its own, and not the host's",
-                fix: "name its ports by ports:; it can call the local network anyway")
+                fix:
+                    "name its ports by ports:; it can call the local network anyway, and finds its devices by x-mesh: {lan: discover}"
+            )
+        case "container":
+            throw value.note(
+                "\(text.dropFirst("container:".count)) is no container of this project",
+                fix: "move that service into this file, or call it over a network that both projects name")
         default:
             throw value.note(
                 "network_mode \(text) isn't known", fix: "take it out, and name networks: [NAME]")

@@ -154,7 +154,8 @@ extension ComposeKey {
                         "priority", "gw_priority",
                     ].map { ComposeKey($0, .withoutEffect(.networks)) })),
         ComposeKey(
-            "network_mode", .asWritten, "`bridge`, `none`, and [`service:NAME`](IMAGES.md#shared-networks)",
+            "network_mode", .asWritten,
+            "`bridge`, `none`, and [`service:NAME`](IMAGES.md#shared-networks), or `container:NAME` within the project",
             read: { (service, value) throws(FileNote) in try service.readNetworkMode(value) }),
         ComposeKey("links", read: { (service, value) throws(FileNote) in try service.readLinks(value) }),
         ComposeKey(

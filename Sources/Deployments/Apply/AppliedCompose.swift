@@ -115,6 +115,15 @@ package struct AppliedCompose {
             guard isOfCompose, FilePath.directory(of: spec.source) != plan.project.directory else { continue }
             // The domain's project may have been applied on another host, from another directory.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
+            // A project that was sent here has another directory than the one that it was first applied from.
+            let hasBinds: Bool = spec.mounts.contains {
+                !$0.isReadOnly && $0.path?.isWithin(path: spec.directory) == true
+            }
+            if SentProject.isReceived,
+                !isOwn || !hasBinds || FilePath.directory(of: spec.source) == SentProject.lastingDirectory
+            {
+                continue
+            }
             // After the loss of that host its orders are signed here, and its file is gone.
             guard
                 isOwn
@@ -147,7 +156,8 @@ package struct AppliedCompose {
         let known: [String] = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
         let names = Set(workloads.map(\.configuration.workload))
         return kept(in: paths).filter {
-            $0.1.source == source && !names.contains($0.0) && !known.contains($0.0.name)
+            ($0.1.source == source || SentProject.isReceived) && !names.contains($0.0)
+                && !known.contains($0.0.name)
         }.map(\.0)
     }
 

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 package struct AppliedManifests {
-    let files: [String]
+    package let files: [String]
     package let plan: ManifestPlan
     package private(set) var workloads: [AppliedWorkload] = []
     /// Directories and files of the host's that volumes name, and that aren't there.

@@ -37,7 +37,7 @@ struct ImageBuilds {
 
     /// Builds each image at most once.
     mutating func build(_ name: ImageName) throws(CommandError) {
-        guard let service = open.removeValue(forKey: name), let order = service.build,
+        guard let service = open.removeValue(forKey: name), let order = service.build?.asReceived,
             isFresh || service.pulling == .builds || store.image(name) == nil
         else { return }
         let location = "\(service.file):\(order.line): \(service.service)"

@@ -106,7 +106,7 @@ package struct ComposeDirectory {
         let named: [String] =
             options.envFile.isEmpty
             ? (exported ?? "").split(separator: ",").map { MountRoles.whole(String($0), in: directory) }
-            : options.envFile.map { MountRoles.whole(ComposeDirectory.whole($0), in: "/") }
+            : options.envFile.map(ComposeDirectory.wholePath)
         func read(_ path: String) throws(FileNote) -> String? {
             inputs.files.insert(path)
             return try ComposeDirectory.text(path)
@@ -184,6 +184,9 @@ package struct ComposeDirectory {
             throw FileNote(error.line, error.error, file: path)
         }
     }
+
+    /// From the root on, without `.` and `..`.
+    package static func wholePath(_ path: String) -> String { MountRoles.whole(whole(path), in: "/") }
 
     private static func whole(_ path: String) -> String {
         guard !path.hasPrefix("/"), let current = getcwd(nil, 0) else { return path }

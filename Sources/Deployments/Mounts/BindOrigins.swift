@@ -86,7 +86,10 @@ struct BindOrigins {
     }
 
     private func hasContent(_ mount: Mount, of spec: WorkloadSpec) -> Bool {
-        guard runningHost(of: mount, in: spec) == nil else { return true }
+        runningHost(of: mount, in: spec) != nil || hasFilesHere(mount)
+    }
+
+    private func hasFilesHere(_ mount: Mount) -> Bool {
         guard let path = mount.origin?.path, let status = FileStatus(path) else { return false }
         // The files of an image's user may be out of sight.
         return !status.isDirectory || !FileBytes.names(in: path).isEmpty
@@ -105,7 +108,7 @@ struct BindOrigins {
                 ? former.origin.map { known in
                     var moved: Mount.Origin = known
                     // A second checkout beside the first one has none of its data.
-                    if hasContent(mount, of: spec) || FileStatus(known.path) == nil {
+                    if hasFilesHere(mount) || FileStatus(known.path) == nil {
                         moved.path = mount.origin?.path ?? known.path
                     }
                     return moved

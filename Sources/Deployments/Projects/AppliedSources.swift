@@ -66,14 +66,9 @@ package struct AppliedSources {
         self.init(workloads, files: Array(compose.inputs.files), directory: project.directory)
         let texts: [String] = project.root.texts
         variables = compose.inputs.usedVariables(usesHome: texts.contains { $0.hasPrefix("~") })
-        let home: String = variables["HOME"] ?? "/"
         fixedPaths = files.union([directory]).filter { path in
-            guard path == directory || !path.isWithin(path: directory), path != "/" else { return false }
-            let spellings: [String] =
-                [path] + (path.isWithin(path: home) ? ["~" + path.dropFirst(home.count)] : [])
-            return texts.contains { text in
-                spellings.contains { text.isWithin(path: $0) || text.hasPrefix($0 + ":") }
-            }
+            (path == directory || !path.isWithin(path: directory)) && path != "/"
+                && compose.spellsOut(path, in: texts)
         }
         if compose.inputs.usesWorkingDirectory { fixedPaths.remove(directory) }
         variables[ComposeInputs.exportVariable] = compose.plan.namespace
@@ -167,7 +162,7 @@ package struct AppliedSources {
 
     // MARK: Paths
 
-    private static func commonDirectory(of directories: [String]) -> String {
+    static func commonDirectory(of directories: [String]) -> String {
         var common: String = directories.first ?? "/"
         while !directories.allSatisfy({ $0.isWithin(path: common) }), common != "/" {
             common = FilePath.directory(of: common)
@@ -175,7 +170,7 @@ package struct AppliedSources {
         return common
     }
 
-    private static func relative(_ path: String, to directory: String) -> String {
+    static func relative(_ path: String, to directory: String) -> String {
         let (parts, base): ([Substring], [Substring]) = (
             path.split(separator: "/"), directory.split(separator: "/")
         )
@@ -186,7 +181,7 @@ package struct AppliedSources {
 
 extension AppliedWorkload {
     /// The single files of the host that it is given: read-only mounts, secrets, configs and certificates.
-    fileprivate var readFiles: [String] {
+    var readFiles: [String] {
         let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
             guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
             let path: String = MountRoles.whole(given, in: spec.directory)
@@ -207,6 +202,20 @@ extension AppliedWorkload {
         let base: String = FilePath.directory(of: compose?.file ?? spec.source)
         return mounted + granted
             + spec.placement.sites.flatMap(\.files.values).map { MountRoles.whole($0, in: base) }
+    }
+}
+
+extension AppliedCompose {
+    /// Whether the files name a path from the root or from the home directory, and so the same one in every checkout.
+    ///
+    /// - Parameter texts: all of the project's, where the caller has them.
+    func spellsOut(_ path: String, in texts: [String]? = nil) -> Bool {
+        let home: String = inputs.shell["HOME"] ?? "/"
+        let spellings: [String] =
+            [path] + (path.isWithin(path: home) ? ["~" + path.dropFirst(home.count)] : [])
+        return (texts ?? plan.project.root.texts).contains { text in
+            spellings.contains { text.isWithin(path: $0) || text.hasPrefix($0 + ":") }
+        }
     }
 }
 

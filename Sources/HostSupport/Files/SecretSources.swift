@@ -19,6 +19,14 @@ package enum SecretSources {
     /// The command's cached output; nil if it hasn't run.
     package static func known(_ command: SecretCommand) -> [UInt8]? { outputs.withLock { $0[command] } }
 
+    /// The outputs of all commands that have run.
+    package static var all: [SecretCommand: [UInt8]] { outputs.withLock { $0 } }
+
+    /// The command has run on another machine, and doesn't run here.
+    package static func take(_ output: [UInt8], of command: SecretCommand) {
+        outputs.withLock { $0[command] = output }
+    }
+
     package static func output(of command: SecretCommand) throws(CommandError) -> [UInt8] {
         if let known = known(command) { return known }
         let (status, output) = try run(command)

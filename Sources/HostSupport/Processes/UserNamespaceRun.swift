@@ -31,10 +31,11 @@ package enum UserNamespaceRun {
     ///   - words: the script's arguments, from `$1` on.
     package static func unpack(
         _ script: String, _ words: [String], into directory: String, makesDevices: Bool = false,
-        eachSecond: (() -> Void)? = nil
+        through pipe: ToolRun.Pipe? = nil, eachSecond: (() -> Void)? = nil
     ) throws(CommandError) -> ToolRun {
         try run(
             (makesDevices ? [] : ["--no-devices"]) + ["--only", directory, "sh", "-c", script, "sh"] + words,
+            through: pipe,
             hasStalled: eachSecond.map { tick in
                 {
                     tick()

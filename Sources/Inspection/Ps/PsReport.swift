@@ -9,8 +9,12 @@ import Primitives
 import Workloads
 
 package enum PsReport {
-    /// - Parameter runner: nil where no workload is managed.
-    package static func answer(_ runner: RunnerClient?, hosts: HostSelection, isJSON: Bool) throws
+    /// - Parameters:
+    ///   - runner: nil where no workload is managed.
+    ///   - showsPorts: whether the table has a column for ports and sites, which scripts don't expect.
+    package static func answer(
+        _ runner: RunnerClient?, hosts: HostSelection, isJSON: Bool, showsPorts: Bool = false
+    ) throws
         -> CommandOutput
     {
         guard let runner else {
@@ -31,19 +35,31 @@ package enum PsReport {
         func programs(_ row: PsRow) -> [ProgramStatus] {
             row.kept.process == 0 ? [] : Instance.programs(ofLauncher: row.kept.process, in: runner.paths)
         }
+        let specs: [WorkloadName: WorkloadSpec] =
+            isJSON || showsPorts ? StoredOrders.specs(in: runner.paths) : [:]
+        let entrances: [WorkloadName: Entrances] = specs.mapValues(Entrances.init)
         guard !isJSON else {
-            let members = rows.map { $0.adjusting(PsReport.json($0.kept, waits: $0.waits, programs($0))) }
+            let members = rows.map {
+                $0.adjusting(PsReport.json($0.kept, waits: $0.waits, programs($0))).adding([
+                    "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
+                    "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
+                ])
+            }
             return CommandOutput(
                 text:
                     "\(JSON.object(["workloads": .list(members), "waiting": .list(waiting.map(\.json))]))\n",
                 exitCode: exitCode)
         }
         let hasHosts = view.known.contains { $0.hostStatus.host != view.own }
-        var table = Table(
-            ["WORKLOAD", "STATE", ">FOR", ">RESTARTS"] + (hasHosts ? ["HOST"] : []) + ["LAST END", "FILE"])
+        let hasPorts: Bool = rows.contains { entrances[$0.kept.workload]?.text.isEmpty == false }
+        let further: [String] = (hasHosts ? ["HOST"] : []) + (hasPorts ? ["PORTS"] : [])
+        var table = Table(["WORKLOAD", "STATE", ">FOR", ">RESTARTS"] + further + ["LAST END", "FILE"])
         for row in rows {
             let kept = row.kept
-            let host = hasHosts ? [row.host ?? (row.isPlaceless ? "-" : view.own)] : []
+            var host: [String] = hasHosts ? [row.host ?? (row.isPlaceless ? "-" : view.own)] : []
+            if hasPorts {
+                host.append(entrances[kept.workload].flatMap { $0.text.isEmpty ? nil : $0.text } ?? "-")
+            }
             table.add(
                 [kept.slot.description] + row.stateAndDuration + ["\(kept.restarts)"] + host + [
                     PsReport.short(kept.lastEnd), kept.source,

@@ -31,7 +31,8 @@ struct AppliedFiles {
     private(set) var mounts = AppliedMounts()
     private var dataWarnings: [String] = []
     private let trustDomain: String?
-    private let searchPath: String
+    /// Nil where the programs are another host's.
+    private let searchPath: String?
 
     /// Reads all files. If any is invalid, nothing is applied.
     ///
@@ -41,10 +42,10 @@ struct AppliedFiles {
     ///   - runsCommands: whether the commands of secrets run.
     init(
         _ paths: [String], trustDomain: String?, options: ComposeOptions? = nil,
-        directories: MeshPaths = .current(), runsCommands: Bool = false
+        directories: MeshPaths = .current(), runsCommands: Bool = false, isForOtherHost: Bool = false
     ) throws {
         self.trustDomain = trustDomain
-        searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
+        searchPath = isForOtherHost ? nil : getenv("PATH").map { String(cString: $0) } ?? ""
         var composed = [String]()
         var grouped = [String]()
         for path in try ComposeDirectory.named(paths, options?.value).map(UnitSearch.path) {
@@ -109,6 +110,33 @@ struct AppliedFiles {
             workload.spec.inheritedEnvironment = AppliedFiles.inheritedEnvironment()
             return workload
         }
+    }
+
+    /// The workloads of some compose services; all without any.
+    ///
+    /// - Parameter withNeeds: whether those count that they depend on.
+    func workloads(of services: [String], withNeeds: Bool) throws(CommandError) -> [AppliedWorkload] {
+        guard !services.isEmpty else { return workloads }
+        var rest: [WorkloadName] = []
+        for name in services {
+            guard
+                let found = workloads.first(where: {
+                    $0.compose?.services.contains { $0.service == name } == true
+                })
+            else {
+                let known: [String] = workloads.compactMap(\.compose).flatMap(\.services).map(\.service)
+                throw CommandError(
+                    "there is no service \(name), or its profile isn't chosen",
+                    fix: "name one of \(known.joined(separator: ", ")); a file follows -f", exitCode: 64)
+            }
+            rest.append(found.spec.workload)
+        }
+        var chosen: Set<WorkloadName> = []
+        while let name = rest.popLast() {
+            guard chosen.insert(name).inserted, withNeeds else { continue }
+            rest += workloads.first { $0.spec.workload == name }?.configuration.needs.map(\.workload) ?? []
+        }
+        return workloads.filter { chosen.contains($0.spec.workload) }
     }
 
     private static func isPromising(_ name: String) -> Bool {
@@ -227,7 +255,8 @@ struct AppliedFiles {
     ) throws(CommandError) {
         // Behind the holder of a program that goes into the background stands the program itself.
         let program = words.count > 3 && words[1...2] == ["hold", "--"] ? words[3] : words[0]
-        guard ProgramSearch.find(program, directory: directory, searchPath: searchPath) == nil else { return }
+        guard let searchPath, ProgramSearch.find(program, directory: directory, searchPath: searchPath) == nil
+        else { return }
         throw CommandError(
             "\(workload.spec.source): the program \(program) isn't "
                 + (program.contains("/") ? "there" : "on the PATH, which is \(searchPath)"),

@@ -10,7 +10,7 @@ import Images
 import Volumes
 import Workloads
 
-struct Apply: Command {
+struct Apply: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Run the workloads of files, and keep them running.",
         discussion: """
@@ -44,11 +44,20 @@ struct Apply: Command {
     @Flag(help: "Pull images again, and rebuild those with build:.") var pull = false
     @Flag(help: "Rebuild the images with build:, and pull no others.") var build = false
 
+    /// For `mesh up`.
+    @Option(name: .customLong("service"), help: .private) var services: [String] = []
+
     @OptionGroup var compose: ComposeOptions
+    @OptionGroup var docker: DockerOptions
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
+    var use: ProjectUse { diff ? .reads : .applies }
+
     func validate() throws {
+        guard !docker.fromDocker || !(diff || pull) else {
+            throw ValidationError("--from-docker can't be combined with --diff or --pull")
+        }
         guard guests == 0 || !(diff || options.json) else {
             throw ValidationError("--invite can't be combined with --diff or --json; use mesh invite --json")
         }
@@ -69,13 +78,54 @@ struct Apply: Command {
         try applied.alerts?.refuse(options.directories.value, isDryRun: diff)
         try OwnedNames.refuse(
             AppliedPlacement.complete(applied.workloads, on: host), options.directories.value, isDryRun: diff)
-        let invitation: CommandOutput? = try prepare(&applied)
+        guard let project = applied.compose, docker.fromDocker else {
+            if docker.fromDocker {
+                throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
+            }
+            if let project = applied.compose, !diff {
+                try MoveIn.refuseBeside(project, docker, options.directories)
+            }
+            return try carryOut(&applied) { _ in }
+        }
+        return try moveIn(&applied, project)
+    }
+
+    private func moveIn(_ applied: inout AppliedFiles, _ project: AppliedCompose) throws -> CommandOutput {
+        // A terminal that hangs up must not leave the project stopped on both sides. Children get the usual action.
+        for number in [SIGHUP, SIGPIPE] { signal(number) { _ in } }
+        var move = try MoveIn(project, docker, options.directories)
+        try move.takeImages(of: applied.workloads)
+        let names: [WorkloadName] = applied.workloads.map(\.spec.workload)
+        var answer: CommandOutput
+        do { answer = try carryOut(&applied) { try move.takeData(of: $0) } } catch {
+            guard let outcome = move.goBack(names, options) else { throw error }
+            let failure = CommandError(error)
+            throw CommandError("\(failure.what); \(outcome)", fix: failure.fix, exitCode: failure.exitCode)
+        }
+        guard answer.exitCode == 0 else {
+            answer.warning += move.goBack(names, options).map { Table.visible("mesh: \($0)") + "\n" } ?? ""
+            return answer
+        }
+        try move.succeed()
+        let lines: String = move.lines.map { Table.visible($0) + "\n" }.joined()
+        if options.json { answer.warning += lines } else { answer.text = lines + answer.text }
+        return answer
+    }
+
+    /// - Parameter takeData: runs once nothing can refuse the files any more, which it gets with their roles.
+    private func carryOut(_ applied: inout AppliedFiles, takeData: (AppliedFiles) throws -> Void) throws
+        -> CommandOutput
+    {
+        let (trustDomain, paths) = (domain.trustDomain, options.directories.paths)
+        let chosen = Set(try applied.workloads(of: services, withNeeds: true).map(\.spec.workload))
+        let invitation: CommandOutput? = try prepare(&applied, takeData)
         try applied.assignRoles(paths)
         applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         var workloads = try AppliedSites.complete(
             AppliedPlacement.complete(applied.workloads, on: host), options.directories.value)
         let keepingNotes: [String] = diff ? [] : keepSources(of: applied, &workloads)
+        if !services.isEmpty { workloads.removeAll { !chosen.contains($0.spec.workload) } }
         let deployment = try Deployment(
             workloads, options.directories.value, mounts: applied.mounts,
             departed: applied.compose?.departed(in: paths) ?? [],
@@ -115,7 +165,9 @@ struct Apply: Command {
     /// Brings the images, and writes the project's files once nothing can refuse it any more.
     ///
     /// - Returns: the invitation, where one is asked for.
-    private func prepare(_ applied: inout AppliedFiles) throws -> CommandOutput? {
+    private func prepare(_ applied: inout AppliedFiles, _ takeData: (AppliedFiles) throws -> Void) throws
+        -> CommandOutput?
+    {
         let paths: MeshPaths = options.directories.paths
         try applied.manifests?.prepare(in: paths, isDryRun: true)
         let needs = ComposeNeeds(paths: paths, isFresh: pull, rebuilds: build)
@@ -123,7 +175,7 @@ struct Apply: Command {
         if !diff { try needs.bringImages(asRead) }
         try applied.takeImages(in: paths, pulls: !diff, isFresh: pull)
         guard !diff else { return nil }
-        try rehearse(applied)
+        try takeData(try rehearse(applied))
         let invitation: CommandOutput? = try guests == 0 ? nil : Apply.invite(guests, options)
         try needs.writeFiles(asRead)
         try applied.manifests?.prepare(in: paths, isDryRun: false)
@@ -158,7 +210,9 @@ struct Apply: Command {
     }
 
     /// Takes all decisions without writing anything, so that a refusal leaves no secret, directory or key behind.
-    private func rehearse(_ files: AppliedFiles) throws {
+    ///
+    /// - Returns: the files with the roles of their mounts.
+    private func rehearse(_ files: AppliedFiles) throws -> AppliedFiles {
         var applied: AppliedFiles = files
         let directories: MeshDirectories = options.directories.value
         try applied.assignRoles(directories.paths)
@@ -168,6 +222,7 @@ struct Apply: Command {
             directories,
             mounts: applied.mounts, departed: [], trustDomain: domain.trustDomain, isDryRun: true,
             hasPendingInvites: false)
+        return applied
     }
 
     private static func invite(_ guests: Int, _ options: ReportOptions) throws -> CommandOutput {

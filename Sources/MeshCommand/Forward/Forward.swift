@@ -29,6 +29,9 @@ struct Forward: ParsableCommand {
         help: ArgumentHelp("Call as this workload: NAME or NAMESPACE/NAME.", valueName: "name"))
     var identity: String?
 
+    /// For each port the address and the port that ssh leads to it, with a space between them.
+    @Option(help: .private) var shown: [String] = []
+
     @OptionGroup var options: ReportOptions
 
     func run() throws {
@@ -59,7 +62,8 @@ struct Forward: ParsableCommand {
         }
         let signals = TakenSignals.descriptor([SIGINT, SIGTERM, SIGHUP])
         do {
-            try StandardOutput.write(Array(opened.map { line($0, own) }.joined().utf8))
+            try StandardOutput.write(
+                Array(opened.indices.map { line(opened[$0], at: $0, own) }.joined().utf8))
         } catch {
             launch.end()
             throw error
@@ -69,11 +73,15 @@ struct Forward: ParsableCommand {
         Forward.die(by: signal)
     }
 
-    private func line(_ port: OpenedPort, _ own: WorkloadName) -> String {
+    private func line(_ port: OpenedPort, at index: Int, _ own: WorkloadName) -> String {
         let forwarded = port.forwarded
-        guard options.json else { return "\(port.place) leads to \(forwarded.target(from: own.namespace))\n" }
+        let parts: [Substring] = shown.indices.contains(index) ? shown[index].split(separator: " ") : []
+        let address: String = parts.first.map(String.init) ?? forwarded.address.description
+        let number: Int = parts.last.flatMap { Int($0) } ?? Int(port.port)
+        let place: String = address.contains(":") ? "[\(address)]:\(number)" : "\(address):\(number)"
+        guard options.json else { return "\(place) leads to \(forwarded.target(from: own.namespace))\n" }
         let json = JSON.object([
-            "address": .text(forwarded.address.description), "port": .number(Int(port.port)),
+            "address": .text(address), "port": .number(number),
             "to": .text(forwarded.callee.description), "to_port": .number(Int(forwarded.calleePort)),
             "as": .text(own.description),
         ])

@@ -12,10 +12,12 @@ import Workloads
 struct HostsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hosts",
-        abstract: "List, drain, label, back up and remove the hosts of the trust domain.",
-        discussion: "mesh invite and mesh join add a host, and mesh upgrade brings all to a new release.",
+        abstract: "List, add, drain, label, back up and remove the hosts of the trust domain.",
+        discussion:
+            "Without ssh, mesh invite and mesh join add a host. mesh upgrade brings all to a new release.",
         subcommands: [
-            HostsList.self, Drain.self, Cordon.self, Uncordon.self, Label.self, HostsPromote.self,
+            HostsList.self, HostsAdd.self, Drain.self, Cordon.self, Uncordon.self, Label.self,
+            HostsPromote.self,
             HostsRemove.self, HostsAccept.self, HostsBackup.self, HostsRestore.self,
         ],
         defaultSubcommand: HostsList.self)

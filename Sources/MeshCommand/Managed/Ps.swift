@@ -1,5 +1,6 @@
 import ArgumentParser
 import Deployments
+import Glibc
 import HostClient
 import HostSupport
 import Identity
@@ -46,6 +47,7 @@ struct Ps: Command {
             return CommandOutput(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
-        return try PsReport.answer(runner, hosts: hosts.value, isJSON: options.json)
+        return try PsReport.answer(
+            runner, hosts: hosts.value, isJSON: options.json, showsPorts: isatty(STDOUT_FILENO) == 1)
     }
 }

@@ -12,8 +12,7 @@ struct Page: ParsableCommand {
         abstract: "Show hosts, services, connections, refusals, history and logs in a browser.",
         discussion: """
             Prints an address on this host's loopback, which lets one browser in, and then the next such address. The page \
-            changes nothing, and ends with Ctrl-C. From another machine: ssh -L 7480:127.0.0.1:7480 HOST -t mesh page \
-            --port 7480.
+            changes nothing, and ends with Ctrl-C. From another machine: MESH_HOST=ssh://USER@MACHINE mesh page.
 
             Exit codes: 1 the port can't be listened on.
             """)

@@ -51,13 +51,15 @@ enum DomainPart {
 
     /// Where the host may run something of others. It joins without, too.
     static func takeAgain(_ directories: DirectoryOptions) {
-        guard DomainHosts.couldTakePart(directories.paths),
-            let runner = try? RunnerClient.started(directories.value)
-        else {
-            return
+        guard DomainHosts.couldTakePart(directories.paths) else { return }
+        do {
+            let runner = try RunnerClient.started(directories.value)
+            _ = try runner.ask(.takePart)
+            ImageHost.begin(runner)
+        } catch {
+            return StandardError.write(
+                "warning: this host takes no work of its domain until the next mesh apply here: \(error)\n")
         }
-        _ = try? runner.ask(.takePart)
-        ImageHost.begin(runner)
         if let advice = StartAtBoot().enable() { StandardError.write("note: \(advice)\n") }
     }
 }

@@ -12,7 +12,7 @@ import Primitives
 import Volumes
 import Workloads
 
-struct Plan: Command {
+struct Plan: ProjectCommand {
     static let configuration = CommandConfiguration(
         commandName: "plan",
         abstract: "Show how each line of a compose file or manifest is handled, without running it.",
@@ -32,6 +32,8 @@ struct Plan: Command {
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
+
+    var use: ProjectUse { .reads }
 
     func answer() throws -> CommandOutput {
         var applied = try AppliedFiles(

@@ -26,6 +26,20 @@ struct ReportOptions: ParsableArguments {
     @Flag(help: "Answer in JSON.") var json = false
 }
 
+/// At a terminal a list leaves mesh's own workloads out. Scripts get all rows.
+struct FoldOptions: ParsableArguments {
+    @Flag(name: .shortAndLong, help: "At a terminal, show mesh's own workloads too.") var all = false
+
+    func folds(_ workload: String) -> Bool {
+        !all && workload.hasPrefix("mesh/") && isatty(STDOUT_FILENO) == 1
+    }
+
+    /// The line below a list; empty where nothing is left out.
+    func note(on count: Int) -> String {
+        count == 0 ? "" : "\(count) of mesh's own are left out; --all shows them\n"
+    }
+}
+
 /// Which workload a report is about, as every command takes it, and as `--workload`.
 struct SubjectOptions: ParsableArguments {
     @Argument(

@@ -22,7 +22,7 @@ enum CommandList {
           invite, join        Add a machine.
 
         GROUPS:
-          hosts               List, drain, label, back up and remove machines.
+          hosts               List, add, drain, label, back up and remove machines.
           policy              Control access on all machines; lock; split.
           state               Back up, restore and repair the Redis-compatible store.
           image               Pull, import, update and remove images.
@@ -32,7 +32,7 @@ enum CommandList {
           watch:    top page history alerts metrics records bundle version
           network:  flows edges explain ping forward site tap trace whois drill
           setup:    upgrade eject config reload shutdown trust identity node completion
-
+          compose:  up down start pull build cp
         mesh help COMMAND explains one command, and mesh help all lists all of them.
 
         """

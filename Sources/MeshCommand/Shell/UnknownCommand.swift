@@ -71,8 +71,6 @@ enum UnknownCommand {
                 ["remove"],
                 "mesh rm NAME removes a workload; hosts, images and volumes go by mesh hosts remove and its like"
             ),
-            (["pull"], "use mesh image pull NAME, or mesh apply --pull for all images of a compose file"),
-            (["build"], "mesh apply --build builds the images of a compose file"),
             (["migrate", "uninstall"], "mesh eject hands a compose project and its volumes to docker"),
             (["images"], "use mesh image list"),
             (["rmi"], "use mesh image remove NAME"),
@@ -88,10 +86,8 @@ enum UnknownCommand {
                 ["validate", "diff"],
                 "mesh plan checks a file, and mesh apply --diff says what it would change"
             ),
-            (["start"], "mesh restart NAME starts a stopped workload, and mesh apply FILE a new one"),
-            (["down"], "use mesh rm FILE, with the file that was applied"),
-            (["compose", "stack"], "use mesh apply, mesh plan and mesh rm with the compose file"),
-            (["up", "create", "deploy"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
+            (["compose", "stack"], "leave that word out: mesh up, mesh down, mesh ps"),
+            (["create", "deploy"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
             (
                 ["launch"],
                 "mesh-launch starts programs: mesh-launch --name NAME -- COMMAND"

@@ -24,6 +24,7 @@ struct Top: Command {
 
     @Option(help: "Seconds between two drawings.") var interval: Double = 2
 
+    @OptionGroup var fold: FoldOptions
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
@@ -63,7 +64,7 @@ struct Top: Command {
                 others[$0] == .null || others[$0] == nil && view.isLost($0)
             }
             let table =
-                Top.text((view.includesOwn ? [(nil, try own.report())] : []) + reports, own: view.own)
+                text((view.includesOwn ? [(nil, try own.report())] : []) + reports, own: view.own)
                 + silent.map { "\($0) doesn't answer\n" }.joined()
             // Move the cursor home, draw, and erase below: clearing the screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
@@ -93,11 +94,11 @@ struct Top: Command {
             "machines": .list(reports.map { $0.report["machine"] }),
         ])
         return view.completing(
-            CommandOutput(text: options.json ? "\(json)\n" : Top.text(reports, own: view.own)))
+            CommandOutput(text: options.json ? "\(json)\n" : text(reports, own: view.own)))
     }
 
     /// - Parameter reports: of `TopWatch`. Cells go by their titles, since another release may have other columns.
-    private static func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
+    private func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
         let hasHosts = reports.contains { $0.host != nil }
         let rows = reports.flatMap { host, report in report["rows"].list.map { $0.from(host ?? own) } }
             .sorted {
@@ -112,7 +113,8 @@ struct Top: Command {
         let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostFigures.line)
             .joined()
         var table = Table(TopWatch.titles + (hasHosts ? ["HOST"] : []))
-        for row in rows {
+        let shown: [JSON] = rows.filter { subject.workload != nil || !fold.folds($0["WORKLOAD"].text ?? "") }
+        for row in shown {
             table.add((TopWatch.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
         }
         let open = reports.flatMap { $0.report["instances"].list }.reduce(0) {
@@ -120,7 +122,7 @@ struct Top: Command {
         }
         return machines + troubles
             + "\(rows.count) instances, \(open) flows open, \(WallClock.rfc3339(WallClock.now()))\n"
-            + table.text
+            + table.text + fold.note(on: rows.count - shown.count)
     }
 
     /// Lines as the terminal has them; each clears what an earlier drawing left behind it.

@@ -1,5 +1,6 @@
 import AgentLogic
 import ArgumentParser
+import Deployments
 import HostClient
 import HostSupport
 import Placement
@@ -27,7 +28,7 @@ struct VolumeMove: Command {
         if hosts.scope == .domain, group.home != host {
             guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
                 throw CommandError(
-                    "\(host) can't have \(group.title): \(try VolumeMove.objection(hostStatus, group, hosts))",
+                    "\(host) can't have \(group.title): \(try group.objection(to: hostStatus, hosts))",
                     fix: "name another host")
             }
             outcome = try GroupMove(group, to: host, hosts).carryOut(
@@ -42,14 +43,5 @@ struct VolumeMove: Command {
         ])
         return CommandOutput(
             text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
-    }
-
-    static func objection(_ hostStatus: HostStatus, _ group: VolumeGroup, _ hosts: DomainHosts) throws
-        -> String
-    {
-        if try !HostDuty.isAlive(hostStatus.host, hosts) { return "it doesn't answer" }
-        if !group.isUnderstood(by: hostStatus) { return "its release of mesh doesn't move volumes" }
-        return group.fits(hostStatus)
-            ? "it is \(hostStatus.duty.rawValue)" : "the service's hosts: leaves it out"
     }
 }

@@ -97,6 +97,16 @@ extension FileArchive.Entry {
         try self.init(at: location, as: path, status)
     }
 
+    /// A file, a directory or a link; nil for anything else. Its owner is left out.
+    package init?(at location: String, as path: String, followsLink: Bool) throws(CommandError) {
+        var status = stat()
+        guard (followsLink ? stat(location, &status) : lstat(location, &status)) == 0,
+            [S_IFREG, S_IFDIR, S_IFLNK].contains(status.st_mode & S_IFMT)
+        else { return nil }
+        try self.init(at: location, as: path, status)
+        (user, group) = (0, 0)
+    }
+
     fileprivate init(at location: String, as path: String, _ status: stat) throws(CommandError) {
         // Checkouts differ in their umasks, and nobody writes to these files.
         self.init(path: path, kind: .directory, mode: status.st_mode & 0o755)

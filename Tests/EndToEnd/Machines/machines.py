@@ -45,10 +45,10 @@ class Machines:
         self.worlds = {}
         self.commands = 0
 
-    def prepare(self, names, image, files, packages=()):
+    def prepare(self, names, image, files, packages=(), script=""):
         """One system for each name, with the package in /opt and these files in root's home.
 
-        `image` fills a tree, and returns its command. The registry has it as page:1.
+        `image` fills a tree, and returns its command. The registry has it as page:1. `script` runs in the system before it is copied.
         """
         first = World()
         self.worlds[names[0]] = first
@@ -74,6 +74,9 @@ class Machines:
             os.makedirs(os.path.dirname(f"{root}{HOME}/{path}"), exist_ok=True)
             with open(f"{root}{HOME}/{path}", "w") as file:
                 file.write(text)
+        said = run(["chroot", root, "sh", "-c", script], env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
+        if said.returncode != 0:
+            raise Failure(f"the system can't be set up: {said.stdout}")
         for name in names[1:]:
             self.worlds[name] = World()
             subprocess.run(["cp", "-a", "--reflink=auto", root, self.worlds[name].root], check=True)

@@ -43,6 +43,7 @@ struct FileAndProcessTests {
                 "VolumeRestore": "steps of a script that runs with those ids",
                 "OrphanedChanges": "steps of a script that runs with those ids",
                 "OriginDirectory": "a step of a script that runs with those ids",
+                "DockerVolumes": "a step of a script that runs with those ids",
             ])
     }
 

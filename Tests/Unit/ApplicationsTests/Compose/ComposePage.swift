@@ -17,6 +17,7 @@ enum ComposePage {
         mesh rm compose.yaml         # ends all of them, on all hosts; volumes stay
         ```
 
+        [`mesh up`, `down` and others](ARRIVING.md#commands-of-docker-compose) work as in docker compose.
         mesh refuses a line that it can't follow, suggests an alternative, and changes nothing. It lists all differences in
         behaviour. `mesh plan --json` prints the same for programs, and exits with 2 if a line is refused.
 

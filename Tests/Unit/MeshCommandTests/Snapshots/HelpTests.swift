@@ -61,7 +61,8 @@ import Testing
             if ["ConfigCompile", "ConfigCompileNode", "ConfigPrint", "Exec", "Run"].contains("\(command)") {
                 continue
             }
-            #expect(help.contains("--json"), "\(command)")
+            // cp writes nothing but a tar stream.
+            #expect(help.contains("--json") || "\(command)" == "Cp", "\(command)")
             if "\(command)" != "Version" { #expect(help.contains("Exit codes: "), "\(command)") }
         }
     }

@@ -7,15 +7,15 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct DockerImage {
-    let name: ImageName
+package struct DockerImage {
+    package let name: ImageName
     /// The digest that the project runs; nil for whichever has the name.
-    let digest: String?
+    package let digest: String?
     /// The names by which docker compose looks for it.
-    var tags: [String]
+    package var tags: [String]
 
     /// Fetches the image from another host if this one has never run it. Nil if no host has it.
-    func stored(in paths: MeshPaths) -> StoredImage? {
+    package func stored(in paths: MeshPaths) -> StoredImage? {
         let store = ImageStore(paths: paths)
         guard let digest else { return store.image(name) }
         if let image = store.image(name, digest: digest) { return image }
@@ -26,7 +26,7 @@ struct DockerImage {
     }
 
     /// - Parameter scratch: an empty directory for two small files, which is left empty.
-    func load(_ image: StoredImage, by docker: DockerClient, scratch: String, _ paths: MeshPaths)
+    package func load(_ image: StoredImage, by docker: DockerClient, scratch: String, _ paths: MeshPaths)
         throws(CommandError)
     {
         var layout = "\(paths.imageLayoutsDirectory)/\(image.hash)"

@@ -1,15 +1,17 @@
 // The program `docker`, and with it whichever engine the user's own settings lead to.
 
 import Glibc
+import HostClient
 import HostSupport
 import Images
 import SystemIO
+import Workloads
 
-struct DockerClient {
+package struct DockerClient {
     private let command: [String]
 
     /// Fails unless the engine answers.
-    init(_ line: String) throws(CommandError) {
+    package init(_ line: String) throws(CommandError) {
         command = Spelling.words(line)
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let program = command.first,
@@ -29,7 +31,7 @@ struct DockerClient {
 
     /// - Returns: the lines of its output.
     @discardableResult
-    func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(CommandError) -> [String] {
+    package func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(CommandError) -> [String] {
         let run = try ToolRun.run(command + words, through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
@@ -57,7 +59,28 @@ struct DockerClient {
         }
     }
 
-    enum Source {
+    /// Runs docker with its output going to a descriptor.
+    package func write(_ words: [String], to descriptor: Int32) throws(CommandError) {
+        try run(words, through: ToolRun.Pipe(STDOUT_FILENO) { DockerClient.pass($0, to: descriptor) })
+    }
+
+    /// Gives mesh one of docker's images.
+    package func saveImage(_ id: String, as name: ImageName, in store: ImageStore) throws {
+        try store.paths.makeImageDirectories()
+        let path = "\(store.paths.comingImagesDirectory)/\(getpid()).docker"
+        let file: Int32 = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+        guard file >= 0 else { throw WriteFailure.unwritable(path) }
+        defer {
+            close(file)
+            unlink(path)
+        }
+        try write(["save", id], to: file)
+        let saved = try SavedImages(path, store)
+        defer { saved.close() }
+        _ = try store.bring(saved.images[0].source, as: name)
+    }
+
+    package enum Source {
         /// Options of tar, which sees the owners that files have inside their images.
         case files([String])
         case docker([String])

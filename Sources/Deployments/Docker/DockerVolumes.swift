@@ -1,4 +1,4 @@
-// Copies of mesh's volumes in a docker engine.
+// Copies of mesh's volumes in a docker engine, and of its volumes in mesh.
 //
 // Theory of operation
 //
@@ -8,23 +8,29 @@
 //   being filled, so that a later run never takes half a copy for a whole one.
 
 import Applications
+import Glibc
+import HostClient
 import HostSupport
 import Images
+import Volumes
+import Workloads
 
-struct DockerVolumes {
-    enum State { case missing, current, other }
+package struct DockerVolumes {
+    package enum State { case missing, current, other }
 
-    let docker: DockerClient
+    package let docker: DockerClient
     /// As docker compose calls it.
-    let project: String
+    package let project: String
 
     private static let unfinished = "mesh-unfinished."
     private static let emptyImage = "mesh-eject:empty"
-    private static let composeLabel = "com.docker.compose."
+    static let composeLabel = "com.docker.compose."
+
+    package init(docker: DockerClient, project: String) { (self.docker, self.project) = (docker, project) }
 
     private var ownLabel: String { "mesh.eject=\(project)" }
 
-    private func volumes(labelled label: String? = nil) throws(CommandError) -> [String] {
+    package func volumes(labelled label: String? = nil) throws(CommandError) -> [String] {
         try docker.run(["volume", "ls", "--quiet"] + (label.map { ["--filter", "label=\($0)"] } ?? []))
     }
 
@@ -34,7 +40,7 @@ struct DockerVolumes {
 
     // MARK: Looking
 
-    func state(of volume: EjectedVolume) throws(CommandError) -> State {
+    package func state(of volume: EjectedVolume) throws(CommandError) -> State {
         let all = try volumes()
         guard all.contains(volume.name), !all.contains(DockerVolumes.unfinished + volume.name) else {
             return .missing
@@ -55,7 +61,7 @@ struct DockerVolumes {
     }
 
     /// Fails where docker would use another volume than the copy, or wouldn't give up the one that it has.
-    func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
+    package func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
         var users = isReplaced ? try containers("volume=\(volume.name)") : []
         if let mount = volume.unnamed { users += try containers(of: mount) }
         let own = try containers("label=\(ownLabel)") + containers(placeholderFilter)
@@ -73,7 +79,7 @@ struct DockerVolumes {
 
     // MARK: Copying
 
-    func copy(_ volume: EjectedVolume) throws(CommandError) {
+    package func copy(_ volume: EjectedVolume) throws(CommandError) {
         let labels = volume.key.map { ["project=\(project)", "volume=\($0)"] } ?? []
         try fill(
             volume.name,
@@ -85,13 +91,13 @@ struct DockerVolumes {
     }
 
     /// Gives the files of docker's volume another name.
-    func setAside(_ name: String, as other: String) throws(CommandError) {
+    package func setAside(_ name: String, as other: String) throws(CommandError) {
         try fill(
             other, labels: [], from: .docker(["cp", try holder(of: name, labels: []) + ":/volume", "-"]))
         try remove(name)
     }
 
-    func remove(_ name: String) throws(CommandError) {
+    package func remove(_ name: String) throws(CommandError) {
         for container in try containers("volume=\(name)", placeholderFilter) {
             try docker.run(["rm", container])
         }
@@ -126,7 +132,7 @@ struct DockerVolumes {
     }
 
     /// Removes the helpers and the half copies of this run, and of one that was killed.
-    func clean() throws(CommandError) {
+    package func clean() throws(CommandError) {
         for container in try containers("label=\(ownLabel)") { try docker.run(["rm", container]) }
         for mark in try volumes(labelled: ownLabel) where mark.hasPrefix(DockerVolumes.unfinished) {
             try docker.run([
@@ -136,6 +142,58 @@ struct DockerVolumes {
         }
         // Another project's run may be using it.
         _ = try? docker.run(["rmi", DockerVolumes.emptyImage])
+    }
+
+    // MARK: Copying to mesh
+
+    /// A copy of files that change would be of no single moment.
+    package func refuseWriters(to name: String, besides own: [String]) throws(CommandError) {
+        let running: [String] = try docker.run([
+            "ps", "--no-trunc", "--format", "{{.ID}} {{.Names}}", "--filter", "volume=\(name)",
+        ])
+        guard
+            let other = running.map({ $0.split(separator: " ") }).first(where: {
+                !own.contains(String($0[0]))
+            })
+        else { return }
+        throw CommandError(
+            "docker's container \(other.last ?? "") uses \(name) too, and nothing was changed",
+            fix: "stop it for the move")
+    }
+
+    private static let unpacking = """
+        set -e
+        umask 022
+        rm -rf -- "$1"
+        mkdir -- "$1"
+        tar --extract --numeric-owner --preserve-permissions --xattrs --xattrs-include='user.*' \
+            --xattrs-include=security.capability --xattrs-exclude=user.mesh.volume --directory "$1"
+        [ -d "$1/volume" ] && ! [ -L "$1/volume" ]
+        sync -f "$1"
+        """
+
+    /// Makes a volume of docker's the content of mesh's, with its owners. A former content is kept aside.
+    package func copy(_ name: String, to volume: ManagedVolume, _ paths: MeshPaths) throws {
+        try volume.refuseMounted()
+        let home: String = FilePath.directory(of: volume.directory)
+        try PrivateDirectory.make(home, in: paths)
+        // No volume's name begins so.
+        let draft = "\(home)/.\(volume.name).coming"
+        defer { _ = try? UserNamespaceRun.removeTrees([draft]) }
+        let source: [String] = ["cp", try holder(of: name, labels: []) + ":/volume", "-"]
+        var read: Result<Void, CommandError> = .success(())
+        let run: ToolRun = try UserNamespaceRun.unpack(
+            DockerVolumes.unpacking, [draft], into: home,
+            through: ToolRun.Pipe(STDIN_FILENO) { input in
+                read = Result { () throws(CommandError) in try docker.write(source, to: input) }
+            })
+        guard run.hasSucceeded else {
+            throw CommandError(
+                "docker's volume \(name) can't be copied: \(ImageToolErrors.lastOutput(run.errorOutput))",
+                fix: "check the room on this disk; other owners than root need subordinate ids (mesh check)")
+        }
+        try read.get()
+        try volume.replace(by: draft + "/volume", paths)
     }
 
     // MARK: Volumes without a name
@@ -150,7 +208,7 @@ struct DockerVolumes {
     }
 
     /// docker compose finds such volumes only at the container that it replaces. So each instance gets one that never runs.
-    func addPlaceholders(for volumes: [EjectedVolume]) throws(CommandError) {
+    package func addPlaceholders(for volumes: [EjectedVolume]) throws(CommandError) {
         for first in volumes.compactMap(\.unnamed) {
             guard try containers(of: first).isEmpty else { continue }
             var words = ["create", "--name", "\(project)-\(first.service)-\(first.instance)"]

@@ -58,10 +58,11 @@ struct Eject: Command {
             throw CommandError("none of these is a compose file", fix: "name one", exitCode: 2)
         }
         try file.refuseOutsiders(in: paths)
-        let project = try EjectedProject(file, options.directories, isLocal: local)
+        let project = try EjectedProject(file, options.directories.value, isLocal: local)
         var ejection = Ejection(
             project, to: try DockerClient(docker), paths, replaces: replace, isDry: dryRun)
         try ejection.carryOut()
+        if !dryRun { MoveInRecord.forget(file.plan.namespace, paths) }
         let notes = project.notes + ejection.notes
         guard !options.json else {
             let steps = ejection.steps.map {

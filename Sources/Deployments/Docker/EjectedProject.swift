@@ -2,7 +2,6 @@
 
 import AgentLogic
 import Applications
-import Deployments
 import Glibc
 import HostClient
 import HostSupport
@@ -14,37 +13,37 @@ import SystemIO
 import Volumes
 import Workloads
 
-struct EjectedVolume {
+package struct EjectedVolume {
     /// Where an instance has a volume that the file doesn't name.
-    struct Mount {
-        let service: String
+    package struct Mount {
+        package let service: String
         /// From 1 on.
-        let instance: Int
-        let image: String
-        let target: String
+        package let instance: Int
+        package let image: String
+        package let target: String
     }
 
-    let title: String
-    let directory: String
+    package let title: String
+    package let directory: String
     /// The volume's name in docker.
-    let name: String
+    package let name: String
     /// Below `volumes:`, where docker compose would have made it.
-    var key: String?
+    package var key: String?
     var unnamed: Mount?
     /// The group that has to come from another host first.
-    var move: VolumeGroup?
+    package var move: VolumeGroup?
 }
 
-struct EjectedProject {
-    let name: String
-    private(set) var volumes: [EjectedVolume] = []
+package struct EjectedProject {
+    package let name: String
+    package private(set) var volumes: [EjectedVolume] = []
     /// Binds whose data isn't at the path that docker will mount, with the group that has to come from another host first.
-    private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
-    private(set) var images: [DockerImage] = []
+    package private(set) var binds: [(volume: ManagedVolume, path: String, move: VolumeGroup?)] = []
+    package private(set) var images: [DockerImage] = []
     /// The workloads that aren't stopped, by the orders that hold for them.
-    private(set) var running: [(hosts: DomainHosts, names: [WorkloadName])] = []
-    private(set) var notes: [String] = []
-    private(set) var domain: DomainHosts?
+    package private(set) var running: [(hosts: DomainHosts, names: [WorkloadName])] = []
+    package private(set) var notes: [String] = []
+    package private(set) var domain: DomainHosts?
 
     private let plan: ComposePlan
     private let paths: MeshPaths
@@ -52,12 +51,12 @@ struct EjectedProject {
     private var groups: [VolumeGroup] = []
 
     /// - Parameter isLocal: volumes of other hosts stay there.
-    init(_ compose: AppliedCompose, _ directories: DirectoryOptions, isLocal: Bool) throws {
+    package init(_ compose: AppliedCompose, _ directories: MeshDirectories, isLocal: Bool) throws {
         plan = compose.plan
         name = compose.plan.project.dockerName
         paths = directories.paths
         self.isLocal = isLocal
-        if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
+        if let runner = try RunnerClient.connectIfWorkloadsExist(directories) {
             domain = try DomainHosts(runner)
             try domain?.waitUntilHeard()
             groups = try domain?.groups() ?? []
@@ -142,7 +141,7 @@ struct EjectedProject {
         guard group.candidates(among: try domain.all()).contains(own) else {
             throw CommandError(
                 "\(title) is on \(group.home), and this host can't have it: "
-                    + (try VolumeMove.objection(hostStatus, group, domain)),
+                    + (try group.objection(to: hostStatus, domain)),
                 fix: "type this on \(group.home), or on each of the two with --local")
         }
         return true

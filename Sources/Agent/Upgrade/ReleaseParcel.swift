@@ -1,0 +1,92 @@
+// A release as one file, for a machine that has no mesh yet: a Debian package, or the files that `make install` has written.
+
+import Glibc
+import HostSupport
+import SystemIO
+
+package struct ReleaseParcel {
+    /// The packages that an installation from the sources needs, as `Deploy/deb` has them.
+    static let dependencies =
+        "libsodium23 libnl-route-3-200 libslirp0 curl uidmap skopeo umoci liblua5.1-0 lua-cjson"
+
+    private let debianPackage: DebianPackage?
+    /// The PREFIX of `make install`; nil for a package, and for executables that aren't installed.
+    private let prefix: String?
+    private let digest: String?
+    private let scratch: String
+    private var packed: String?
+
+    /// - Parameters:
+    ///   - package: nil for this installation.
+    ///   - scratch: a directory for the file.
+    package init(package: String?, scratch: String) throws(CommandError) {
+        (self.scratch, packed) = (scratch, package)
+        let own: String = ProgramSearch.ownDirectory + "/mesh"
+        digest = package == nil ? try HeldFile(own).digest : nil
+        debianPackage =
+            try package.map { (file) throws(CommandError) in try DebianPackage(file: file) }
+            ?? (DebianPackage.owns(own) ? DebianPackage.installed : nil)
+        let above: String = FilePath.directory(of: ProgramSearch.ownDirectory)
+        prefix = debianPackage == nil && FileStatus(above + "/share/mesh/installed") != nil ? above : nil
+    }
+
+    /// - Parameter facts: of the other machine.
+    package func isInstalled(_ facts: [String: String]) -> Bool {
+        guard let found = facts["digest"] else { return false }
+        return found == digest || debianPackage.map { facts["package"] == "installed \($0.version)" } == true
+    }
+
+    package func refuse(_ facts: [String: String], of machine: String) throws(CommandError) {
+        guard let architecture = facts["architecture"] else {
+            throw CommandError(
+                "\(machine) has no apt",
+                fix: "install mesh there by make install, and use mesh invite and mesh join")
+        }
+        var own = utsname()
+        uname(&own)
+        let processor: String = withUnsafeBytes(of: own.machine) {
+            String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
+        }
+        guard debianPackage.map({ $0.architecture == architecture }) ?? (facts["processor"] == processor)
+        else {
+            throw CommandError(
+                "\(machine) is \(architecture), and this release is for \(debianPackage?.architecture ?? processor)",
+                fix: "add --package FILE, with the package that make deb has built on such a machine")
+        }
+        guard debianPackage != nil || prefix == "/usr/local" && facts["digest"] == nil else {
+            throw CommandError(
+                facts["digest"] == nil
+                    ? "this mesh is installed neither by its package nor in /usr/local"
+                    : "\(machine) has another mesh",
+                fix: "add --package FILE, which make deb builds")
+        }
+    }
+
+    /// Packs this installation at the first call.
+    package mutating func file() throws(CommandError) -> String {
+        if let packed { return packed }
+        let path: String = scratch + "/release"
+        if let prefix {
+            let run: ToolRun = try ToolRun.run([
+                "tar", "--create", "--file", path, "--directory", prefix, "--no-recursion", "--files-from",
+                prefix + "/share/mesh/installed",
+            ])
+            guard run.hasSucceeded else {
+                throw CommandError("\(prefix) can't be packed: \(run.lastFailure)", fix: "add --package FILE")
+            }
+        } else {
+            try DebianPackage.packInstalled(into: path)
+        }
+        packed = path
+        return path
+    }
+
+    /// A script for root, whose argument is the file. An earlier try may have ended inside dpkg.
+    package var installation: String {
+        let apt = "apt-get -q -y -o DPkg::Lock::Timeout=600"
+        let begin = "dpkg --configure -a || true; \(apt) update || true; "
+        guard let prefix else { return begin + "\(apt) install --reinstall \"$1\"" }
+        return begin + "\(apt) install \(ReleaseParcel.dependencies); "
+            + "tar --extract --no-same-owner --file \"$1\" --directory \(prefix); \(prefix)/lib/mesh/settle install"
+    }
+}

@@ -1,0 +1,59 @@
+// The containers of a compose project in a docker engine.
+
+import HostSupport
+
+package struct ComposeContainer {
+    package struct Mount {
+        package let isVolume: Bool
+        /// A volume's name, or a bind's path.
+        package let source: String
+        package let target: String
+        package let isWritable: Bool
+    }
+
+    package let id: String
+    package let service: String
+    package let image: String
+    package let isRunning: Bool
+    /// Differs after each start.
+    package let run: String
+    /// As `docker update --restart` takes it.
+    let restart: String
+    package let mounts: [Mount]
+
+    private init(_ json: JSON) {
+        id = json["Id"].text ?? ""
+        service = json["Config"]["Labels"][DockerVolumes.composeLabel + "service"].text ?? ""
+        image = json["Image"].text ?? ""
+        isRunning = json["State"]["Running"].bool == true
+        run = "\(id) \(json["State"]["StartedAt"].text ?? "")"
+        let policy: JSON = json["HostConfig"]["RestartPolicy"]
+        let tries: Int = policy["MaximumRetryCount"].integer ?? 0
+        restart =
+            (policy["Name"].text.flatMap { $0.isEmpty ? nil : $0 } ?? "no") + (tries > 0 ? ":\(tries)" : "")
+        mounts = json["Mounts"].list.map { mount in
+            let isVolume: Bool = mount["Type"].text == "volume"
+            return Mount(
+                isVolume: isVolume, source: mount[isVolume ? "Name" : "Source"].text ?? "",
+                target: mount["Destination"].text ?? "", isWritable: mount["RW"].bool == true)
+        }
+    }
+
+    /// The running ones come first, and otherwise the oldest, which others may depend on.
+    package static func all(of project: String, _ docker: DockerClient) throws(CommandError)
+        -> [ComposeContainer]
+    {
+        let filter = "label=\(DockerVolumes.composeLabel)project=\(project)"
+        let ids: [String] = try docker.run(["ps", "--all", "--quiet", "--filter", filter]).reversed()
+        guard !ids.isEmpty else { return [] }
+        guard
+            let list = JSON(
+                parsing: Array(try docker.run(["inspect", "--type", "container"] + ids).joined().utf8))
+        else {
+            throw CommandError(
+                "docker's description of its containers can't be read", fix: "see docker inspect \(ids[0])")
+        }
+        let all: [ComposeContainer] = list.list.map(ComposeContainer.init)
+        return all.filter(\.isRunning) + all.filter { !$0.isRunning }
+    }
+}

@@ -1,0 +1,84 @@
+// The progress of a project's move from docker, on the disk.
+
+import Glibc
+import HostClient
+import HostSupport
+import SystemIO
+import Workloads
+
+package struct MoveInRecord {
+    private let file: String
+    /// The containers that the move has stopped, with their restart policies and whether they ran; empty once it is over.
+    private var stopped: [(id: String, restart: String, wasRunning: Bool)] = []
+    /// The volumes that a move has made and that nobody has used, which the next try may replace.
+    package private(set) var volumes: [String] = []
+    /// The last run of each container when the copies were whole; nil before.
+    package private(set) var runs: [String]?
+
+    package var isUnfinished: Bool { !stopped.isEmpty || !volumes.isEmpty && runs != nil }
+
+    private static func file(of namespace: String, _ paths: MeshPaths) -> String {
+        "\(paths.state)/moves-in/\(namespace)"
+    }
+
+    /// - Parameter locks: whether to wait for another move of the project. The lock lasts as long as this process.
+    package init(of namespace: String, _ paths: MeshPaths, locks: Bool) throws(CommandError) {
+        file = MoveInRecord.file(of: namespace, paths)
+        if locks {
+            try PrivateDirectory.make(FilePath.directory(of: file), in: paths)
+            flock(open(file + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600), LOCK_EX)
+        }
+        guard let json = FileBytes.read(file).flatMap({ JSON(parsing: $0) }) else { return }
+        stopped = json["stopped"].list.map {
+            ($0["id"].text ?? "", $0["restart"].text ?? "no", $0["ran"].bool == true)
+        }
+        volumes = json["volumes"].list.compactMap(\.text)
+        runs = json["runs"] == .null ? nil : json["runs"].list.compactMap(\.text)
+    }
+
+    /// The project has gone back to docker.
+    package static func forget(_ namespace: String, _ paths: MeshPaths) { unlink(file(of: namespace, paths)) }
+
+    /// A try that broke off knows better how the containers were.
+    package mutating func begin(_ containers: [ComposeContainer], volumes: [String]) throws(CommandError) {
+        let known = Set(stopped.map(\.id))
+        stopped += containers.filter { !known.contains($0.id) }.map { ($0.id, $0.restart, $0.isRunning) }
+        (self.volumes, runs) = (volumes, nil)
+        try save()
+    }
+
+    package mutating func finish(_ containers: [ComposeContainer]) throws(CommandError) {
+        runs = containers.map(\.run)
+        try save()
+    }
+
+    package mutating func close() throws(CommandError) {
+        (stopped, volumes) = ([], [])
+        try save()
+    }
+
+    /// Puts the containers back as they were.
+    package mutating func undo(by docker: DockerClient, among containers: [ComposeContainer])
+        throws(CommandError)
+    {
+        runs = nil
+        try save()
+        for container in stopped where containers.contains(where: { $0.id == container.id }) {
+            try docker.run(["update", "--restart", container.restart, container.id])
+            if container.wasRunning { try docker.run(["start", container.id]) }
+        }
+        stopped = []
+        try save()
+    }
+
+    private func save() throws(CommandError) {
+        let containers: [JSON] = stopped.map {
+            .object(["id": .text($0.id), "restart": .text($0.restart), "ran": .bool($0.wasRunning)])
+        }
+        let json = JSON.object([
+            "stopped": .list(containers), "volumes": .list(volumes.map(JSON.text)),
+            "runs": runs.map { .list($0.map(JSON.text)) } ?? .null,
+        ])
+        try KeyFiles.replace(file, Array("\(json)\n".utf8))
+    }
+}

@@ -1,0 +1,13 @@
+// The reason why a host can't become the home of a group of volumes.
+
+import AgentLogic
+import HostClient
+import Placement
+
+extension VolumeGroup {
+    package func objection(to status: HostStatus, _ hosts: DomainHosts) throws -> String {
+        if try !HostDuty.isAlive(status.host, hosts) { return "it doesn't answer" }
+        if !isUnderstood(by: status) { return "its release of mesh doesn't move volumes" }
+        return fits(status) ? "it is \(status.duty.rawValue)" : "the service's hosts: leaves it out"
+    }
+}

@@ -1,0 +1,45 @@
+// The patterns of a `.dockerignore`, which keep a build's context small on its way to another host. Pure.
+
+import Glibc
+
+struct IgnoredFiles {
+    private let rules: [(parts: [String], isException: Bool)]
+
+    init(_ text: String) {
+        rules = text.split(whereSeparator: \.isNewline).compactMap { line in
+            var pattern: Substring = line.drop { $0 == " " || $0 == "\u{FEFF}" }
+            while pattern.last?.isWhitespace == true { pattern.removeLast() }
+            guard !pattern.hasPrefix("#") else { return nil }
+            let isException: Bool = pattern.hasPrefix("!")
+            let parts: [String] = pattern.dropFirst(isException ? 1 : 0).split(separator: "/").filter {
+                $0 != "."
+            }
+            .map(String.init)
+            return parts.isEmpty ? nil : (parts, isException)
+        }
+    }
+
+    /// Whether a file below an ignored directory may count all the same.
+    var hasExceptions: Bool { rules.contains(where: \.isException) }
+
+    /// The last rule decides that matches the path or a directory above it.
+    func has(_ path: String) -> Bool {
+        let names: [String] = path.split(separator: "/").map(String.init)
+        return rules.last { IgnoredFiles.matches($0.parts, names) }?.isException == false
+    }
+
+    private static func matches(_ parts: [String], _ names: [String]) -> Bool {
+        // The numbers of names that the parts so far can stand for.
+        var ends: Set<Int> = [0]
+        for (index, part) in parts.enumerated() {
+            guard let first = ends.min() else { return false }
+            if part == "**" {
+                ends = Set((first...names.count).dropFirst(index == parts.count - 1 ? 1 : 0))
+            } else {
+                ends = Set(
+                    ends.filter { $0 < names.count && fnmatch(part, names[$0], 0) == 0 }.map { $0 + 1 })
+            }
+        }
+        return !ends.isEmpty
+    }
+}

@@ -1,0 +1,203 @@
+// Takes a project from another machine, and puts its files into their place on this host.
+//
+// Theory of operation
+//
+//   All files arrive beside the place first, so a broken connection changes nothing, and a command that only looks reads them
+//   there. A writable bind gets its files once, when it is new. Any other file is replaced or deleted only while it has a content
+//   that was sent, which the list `sent` tells.
+
+import AgentLogic
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Synchronization
+import SystemIO
+import Volumes
+import Workloads
+
+package final class ProjectReceiver {
+    package let project: SentProject
+    /// The project's lasting place, and the one where its files arrive.
+    package let top: String
+    private let coming: String
+    private var kept: [String: (hash: String, isDirectory: Bool)] = [:]
+    private let isLasting: Bool
+
+    /// The top below which the command reads the files.
+    package var currentTop: String { isLasting ? top : coming + "/kept" }
+
+    /// Reads standard input to the project's end. Waits while another command has the project.
+    ///
+    /// - Parameter isLasting: by the command's words, whether the files are to take their place.
+    package init(isLasting: ([String]) throws -> Bool) throws {
+        project = try SentProject(canonical: try ProjectReceiver.frame())
+        self.isLasting = try isLasting(project.words)
+        guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
+            throw CommandError("this login has no home directory", fix: "give its user one")
+        }
+        top = "\(FilePath.resolved(home))/mesh-projects/\(project.name)"
+        coming = top + "/coming"
+        try Directory.make(top, parentMode: 0o700)
+        // The lock lasts as long as this process.
+        let lock: Int32 = open(top, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        if flock(lock, LOCK_EX | LOCK_NB) != 0 {
+            Notices.send("mesh: waits for another command about \(project.name)\n")
+            flock(lock, LOCK_EX)
+        }
+        _ = try? removeTree(coming)
+        do { try receive() } catch {
+            end()
+            throw error
+        }
+    }
+
+    private static func frame() throws -> [UInt8] {
+        let broken = CommandError(
+            "the project hasn't arrived whole, and nothing was changed", fix: "type it again")
+        func take(_ count: Int) throws -> [UInt8] {
+            var (bytes, filled): ([UInt8], Int) = ([UInt8](repeating: 0, count: count), 0)
+            while filled < count {
+                let size: Int = bytes[filled...].withUnsafeMutableBytes {
+                    read(STDIN_FILENO, $0.baseAddress, $0.count)
+                }
+                guard size > 0 || size < 0 && errno == EINTR else { throw broken }
+                filled += max(0, size)
+            }
+            return bytes
+        }
+        let prefix: [UInt8] = try take(LengthPrefix.byteCount)
+        return try take(try LengthPrefix.bodyLength(in: prefix, atMost: 2 * Limits.projectBytesMaximum) ?? 0)
+    }
+
+    private func receive() throws {
+        try Directory.make("\(coming)/kept/\(project.directory)", mode: 0o755, parentMode: 0o755)
+        while case let frame = try ProjectReceiver.frame(),
+            let part = frame.first.flatMap(SentProject.Part.init),
+            part != .end
+        {
+            let entries: [FileArchive.Entry] = try FileArchive(canonical: Array(frame.dropFirst())).entries
+            let tree: String = part == .context ? "context" : part == .seed && isLasting ? "seed" : "kept"
+            do throws(FileError) { try FileArchive.write(entries, into: "\(coming)/\(tree)") } catch {
+                throw WriteFailure.unwritable(error.path, code: error.code)
+            }
+            for entry in entries where part == .kept {
+                kept[entry.path] = (FileArchive.digest(of: entry.content), entry.kind == .directory)
+            }
+        }
+    }
+
+    /// Removes all that has no lasting place.
+    package func end() {
+        _ = try? removeTree(coming)
+        rmdir(top)
+    }
+
+    /// Has this process read the project as the sender did, and makes its directory the current one.
+    ///
+    /// - Returns: a line for each writable bind.
+    package func enter(_ paths: MeshPaths) throws -> [String] {
+        let new: [String] = project.binds.filter { isNew($0, paths) }
+        if isLasting { try install(seeding: new) }
+        let directory = "\(currentTop)/\(project.directory)"
+        guard chdir(directory) == 0 else { throw WriteFailure.unwritable(directory) }
+        func moved(_ text: String) -> String {
+            let isNear: Bool =
+                text.hasPrefix("/") && text != "/" && FileStatus(text) == nil
+                || text.isWithin(path: project.origin)
+            return (isNear ? project.place(of: text) : nil).map { "\(currentTop)/\($0)" } ?? text
+        }
+        for (command, output) in project.secrets {
+            let forms: [(String) -> String] = [moved, { $0 == command.subject ? moved($0) : $0 }]
+            for form in forms {
+                let same = SecretCommand(
+                    command.words.map(form), in: moved(command.directory), for: moved(command.subject))
+                SecretSources.take(output, of: same)
+            }
+        }
+        SentProject.received.withLock { $0 = (project, currentTop, coming + "/context") }
+        return project.binds.map { bind in
+            let name: String = AppliedSources.relative("/" + bind, to: "/" + project.directory)
+            return "note: ./\(name) "
+                + (new.contains(bind)
+                    ? "begins as \(top)/\(bind), with the files that it has here; no later apply overwrites them"
+                    : FileStatus("\(top)/\(bind)")?.isDirectory != false
+                        && FileBytes.names(in: "\(top)/\(bind)").isEmpty
+                        ? "keeps the data that the project has; mesh volume list shows where"
+                        : "is \(top)/\(bind), and keeps its files")
+        }
+    }
+
+    /// A project that was applied from another directory has its data already, whatever this place lacks.
+    private func isNew(_ bind: String, _ paths: MeshPaths) -> Bool {
+        let last: Substring = bind.split(separator: "/").last ?? ""
+        let standing: [Mount] = StoredOrders.specs(in: paths).values.filter {
+            $0.workload.namespace == project.namespace
+        }
+        .flatMap(\.mounts)
+        return FileStatus("\(top)/\(bind)", followsLink: false) == nil
+            && !standing.contains { !$0.isReadOnly && $0.path?.split(separator: "/").last == last }
+            && !ManagedVolume.all(in: paths).contains {
+                $0.title.hasPrefix("\(project.namespace)/bind-\(last)-")
+            }
+    }
+
+    // MARK: The lasting place
+
+    private func hash(at path: String) -> String? {
+        (try? FileArchive.Entry(at: "\(top)/\(path)", as: path, followsLink: false)).flatMap { $0 }
+            .map { FileArchive.digest(of: $0.content) }
+    }
+
+    private func install(seeding binds: [String]) throws {
+        let list: String = top + "/sent"
+        let former = Set(
+            (FileBytes.read(list, limit: Limits.projectBytesMaximum) ?? []).split(separator: 0).map {
+                String(decoding: $0, as: UTF8.self)
+            })
+        func isAsSent(_ path: String) -> Bool {
+            hash(at: path).map { former.contains("\($0) \(path)") } == true
+        }
+        let files: [String: String] = kept.filter { !$0.value.isDirectory }.mapValues(\.hash)
+        let changed: [String] = files.keys.filter { hash(at: $0) != files[$0] }.sorted()
+        for path in changed {
+            let (location, parent) = ("\(top)/\(path)", FilePath.directory(of: "\(top)/\(path)"))
+            guard FileStatus(location, followsLink: false) == nil || isAsSent(path),
+                FileStatus(parent) == nil || FilePath.resolved(parent).isWithin(path: top)
+            else {
+                throw CommandError(
+                    "\(location) was changed on this host, and nothing was applied",
+                    fix: "take that change into your project, and remove the file there")
+            }
+        }
+        let present = Set(files.map { "\($0.value) \($0.key)" })
+        try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })
+        try Directory.make("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
+        for bind in binds where FileStatus("\(coming)/seed/\(bind)") != nil { try seed(bind) }
+        for line in former.subtracting(present) {
+            let path = String(line.drop { $0 != " " }.dropFirst())
+            if files[path] == nil, isAsSent(path) { unlink("\(top)/\(path)") }
+        }
+        for (path, entry) in kept where entry.isDirectory {
+            try Directory.make("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
+        }
+        for path in changed { try move(path, from: "kept") }
+        guard Durable.syncDisk(of: top) else { throw DiskSpace.failure(top) }
+        try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
+    }
+
+    /// A bind of the project's own directory finds that made already.
+    private func seed(_ bind: String) throws {
+        guard project.directory.isWithin(path: bind) else { return try move(bind, from: "seed") }
+        for name in FileBytes.names(in: "\(coming)/seed/\(bind)") { try seed("\(bind)/\(name)") }
+    }
+
+    private func move(_ path: String, from tree: String) throws {
+        try Directory.make(FilePath.directory(of: "\(top)/\(path)"), mode: 0o755, parentMode: 0o755)
+        guard rename("\(coming)/\(tree)/\(path)", "\(top)/\(path)") == 0 else {
+            throw WriteFailure.unwritable("\(top)/\(path)")
+        }
+    }
+}

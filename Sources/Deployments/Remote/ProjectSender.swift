@@ -1,0 +1,192 @@
+// Finds the files of a project that another host needs, and writes them to a stream.
+
+import AgentLogic
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Volumes
+import Workloads
+
+package struct ProjectSender {
+    package private(set) var notes: [String] = []
+    private var project: SentProject
+    /// Each file or directory, with the rules that leave some of its files out.
+    private var sources: [(part: SentProject.Part, path: String, ignored: IgnoredFiles)] = []
+    private let compose: AppliedCompose?
+    private var writable: [String] = []
+
+    /// - Parameters:
+    ///   - named: with whole paths, and with the files that were found where none was named.
+    ///   - runs: whether the command runs the project, and so needs its secrets and the contexts of its builds.
+    package init(
+        _ workloads: [AppliedWorkload], compose: AppliedCompose?, otherFiles: [String],
+        named: SentProject.Named,
+        words: [String], runs: Bool
+    ) throws(CommandError) {
+        self.compose = compose
+        let others: [String] = otherFiles + workloads.map(\.spec.source).filter { $0 != compose?.source }
+        let origin: String =
+            compose?.plan.project.directory
+            ?? AppliedSources.commonDirectory(of: others.map(FilePath.directory(of:)))
+        let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
+        let name: String = compose?.plan.project.dockerName ?? last
+        project = SentProject(
+            name: name, namespace: compose?.plan.namespace ?? "", words: words, origin: origin)
+        project.named = SentProject.Named(
+            files: try named.files.map(relative), composeFiles: try named.composeFiles.map(relative),
+            envFiles: named.envFiles.map { AppliedSources.relative(envPlace(of: $0), to: origin) })
+        let mounted: Set<String> = findMounts(of: workloads)
+        let read = Set(others + (compose?.inputs.files ?? []) + workloads.flatMap(\.readFiles))
+        for path in read.subtracting(mounted).sorted() where FileStatus(path)?.isDirectory == false {
+            if !named.envFiles.contains(path) { _ = try relative(path) }
+            sources.append((.kept, path, IgnoredFiles("")))
+        }
+        if let compose { takeVariables(of: compose) }
+        let services: [ComposeWorkload] = runs ? workloads.compactMap(\.compose).flatMap(\.services) : []
+        for case let build? in services.map(\.build) { try add(build) }
+        for case .output(let command) in services.flatMap({
+            $0.files.map(\.content) + ($0.build.map { Array($0.secrets.values) } ?? [])
+        }) {
+            _ = try SecretSources.output(of: command)
+        }
+        project.secrets = SecretSources.all
+    }
+
+    /// Whether a path means the same file there, in the project's place, and not that host's own.
+    private func travels(_ path: String) -> Bool {
+        path.isWithin(path: project.origin)
+            || project.place(of: path) != nil && compose?.spellsOut(path) == false
+    }
+
+    private func relative(_ path: String) throws(CommandError) -> String {
+        guard travels(path) else {
+            throw CommandError(
+                "\(path) can't go to another host with the project",
+                fix: "name it by a path from the project's directory, with at most two ../", exitCode: 2)
+        }
+        return AppliedSources.relative(path, to: project.origin).nonEmpty ?? "."
+    }
+
+    /// A file of `--env-file` may lie anywhere, and then goes beside the project.
+    private func envPlace(of path: String) -> String {
+        travels(path) ? path : MountRoles.whole("../env" + path.replacing("/", with: "_"), in: project.origin)
+    }
+
+    /// - Returns: the binds of single files, and those that are the other host's own.
+    private mutating func findMounts(of workloads: [AppliedWorkload]) -> Set<String> {
+        var isReadOnly: [String: Bool] = [:]
+        for workload in workloads {
+            for volume in workload.configuration.images.flatMap(\.volumes) {
+                guard case .path(let given) = volume.source else { continue }
+                let path: String = MountRoles.whole(given, in: workload.spec.directory)
+                isReadOnly[path] = isReadOnly[path] != false && volume.isReadOnly
+            }
+        }
+        let own: [String] = isReadOnly.keys.filter(travels).sorted()
+        writable = own.filter { isReadOnly[$0] == false }
+        for path in own {
+            let isWritten: Bool = writable.contains { path != $0 && path.isWithin(path: $0) }
+            if isReadOnly[path] == false, !isWritten {
+                project.binds += [project.place(of: path)].compactMap { $0 }
+            }
+            guard FileStatus(path) != nil, isReadOnly[path] == true || !isWritten else { continue }
+            if FileStatus(path)?.isDirectory == true, let reason = FileArchive.obstacle(in: path) {
+                notes.append("warning: the files of \(path) stay here, since \(reason)")
+            } else {
+                sources.append((isReadOnly[path] == true ? .kept : .seed, path, IgnoredFiles("")))
+            }
+        }
+        return Set(isReadOnly.keys.filter { !travels($0) || FileStatus($0)?.isDirectory == false })
+    }
+
+    private mutating func takeVariables(of compose: AppliedCompose) {
+        project.variables = compose.inputs.usedVariables(usesHome: false)
+        project.variables["HOME"] = nil
+        for name in ["COMPOSE_PROJECT_NAME", ComposeInputs.exportVariable] {
+            project.variables[name] = compose.inputs.shell[name]
+        }
+    }
+
+    private mutating func add(_ build: ComposeBuild) throws(CommandError) {
+        var files: [String] = build.directories.values.filter { $0.hasPrefix("/") }
+        for case .copy(let path) in build.secrets.values { files.append(path) }
+        if build.isLocal {
+            let dockerfiles: [String] =
+                build.dockerfile.map { [$0] }
+                ?? ["Dockerfile", "dockerfile", "Containerfile"].map { "\(build.context)/\($0)" }
+            let lists: [String] =
+                dockerfiles.map { $0 + ".dockerignore" }
+                + [".containerignore", ".dockerignore"].map { "\(build.context)/\($0)" }
+            let list: [UInt8] = lists.lazy.compactMap { FileBytes.read($0) }.first ?? []
+            _ = try relative(build.context)
+            sources.append((.context, build.context, IgnoredFiles(String(decoding: list, as: UTF8.self))))
+            files += dockerfiles + lists
+        }
+        for path in files where FileStatus(path) != nil {
+            _ = try relative(path)
+            sources.append((.context, path, IgnoredFiles("")))
+        }
+    }
+
+    // MARK: Sending
+
+    /// - Parameter send: takes each frame.
+    package func write(by send: ([UInt8]) throws(CommandError) -> Void) throws(CommandError) {
+        try send(project.encoded())
+        // A file that mesh reads inside a writable bind is no part of its seed.
+        var sent: Set<String> = []
+        for part in [SentProject.Part.kept, .seed, .context] {
+            if part == .context { sent = [] }
+            var (batch, bytes): ([FileArchive.Entry], Int) = ([], 0)
+            for source in sources where source.part == part {
+                guard let top = project.place(of: envPlace(of: source.path)) else { continue }
+                try walk(source.path, as: top, source.ignored, skipsBinds: part == .kept) {
+                    (entry) throws(CommandError) in
+                    guard entry.kind == .directory || sent.insert(entry.path).inserted else { return }
+                    batch.append(entry)
+                    bytes += entry.content.count
+                    guard batch.count >= 1_000 || bytes >= 8 << 20 else { return }
+                    try send([part.rawValue] + FileArchive(batch).encoded())
+                    (batch, bytes) = ([], 0)
+                }
+            }
+            try send([part.rawValue] + FileArchive(batch).encoded())
+        }
+        try send([SentProject.Part.end.rawValue])
+    }
+
+    private func walk(
+        _ root: String, as top: String, _ ignored: IgnoredFiles, skipsBinds: Bool,
+        _ take: (FileArchive.Entry) throws(CommandError) -> Void
+    ) throws(CommandError) {
+        var open: [String] = [""]
+        while let path = open.popLast() {
+            let (location, isIgnored): (String, Bool) = (root + path, ignored.has(path))
+            guard !isIgnored || ignored.hasExceptions,
+                path.isEmpty || !skipsBinds || !writable.contains(location),
+                let status = FileStatus(location, followsLink: path.isEmpty)
+            else { continue }
+            if status.isDirectory { open += FileBytes.names(in: location).map { "\(path)/\($0)" } }
+            guard !isIgnored else { continue }
+            guard status.size <= Limits.projectBytesMaximum, status.isLink || access(location, R_OK) == 0
+            else {
+                throw CommandError(
+                    "\(location) can't be read, or has more than \(Limits.projectBytesMaximum >> 20) MiB",
+                    fix: "keep it out of a build by .dockerignore, or build here and push the image",
+                    exitCode: 2)
+            }
+            if let entry = try FileArchive.Entry(at: location, as: top + path, followsLink: path.isEmpty) {
+                try take(entry)
+            }
+        }
+    }
+}
+
+extension String {
+    fileprivate var nonEmpty: String? { isEmpty ? nil : self }
+}

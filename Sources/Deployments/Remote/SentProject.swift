@@ -1,0 +1,120 @@
+// A project on its way to the host that `MESH_HOST` names: all but its files, which follow in `Part`s.
+//
+// Theory of operation
+//
+//   The project has a place of its own there, three levels deep, so that paths may climb out of it as they do here:
+//
+//     ~/mesh-projects/shop/files/of/shop/compose.yaml
+//
+//   The other host reads the files again, with this side's variables and with the outputs of this side's secret commands.
+
+import Applications
+import HostSupport
+import Primitives
+import Synchronization
+import Workloads
+
+package struct SentProject: Sendable {
+    /// The files that a command names, as its three options have them.
+    package struct Named: Sendable, Equatable {
+        package var files: [String]
+        package var composeFiles: [String]
+        package var envFiles: [String]
+
+        package init(files: [String], composeFiles: [String], envFiles: [String]) {
+            (self.files, self.composeFiles, self.envFiles) = (files, composeFiles, envFiles)
+        }
+    }
+
+    /// The first byte of each frame after this value's own. The rest of the frame is a `FileArchive`.
+    enum Part: UInt8 {
+        /// Files that mesh reads, and those that are mounted read-only.
+        case kept = 1
+        /// The first content of writable binds.
+        case seed
+        /// Files for builds, which go when the command ends.
+        case context
+        case end
+    }
+
+    /// The project that this process has received, with the directory of the files for its builds.
+    package static let received = Mutex<(project: SentProject, top: String, contexts: String)?>(nil)
+    package static var isReceived: Bool { received.withLock { $0 != nil } }
+    /// The received project's directory in its lasting place, also for a command that reads it beside that.
+    static var lastingDirectory: String? {
+        received.withLock {
+            $0.map {
+                "\(FilePath.directory(of: FilePath.directory(of: $0.contexts)))/\($0.project.directory)"
+            }
+        }
+    }
+
+    var name: String
+    var namespace: String
+    /// The command's arguments.
+    package var words: [String]
+    /// Relative to the project's directory.
+    package var named = Named(files: [], composeFiles: [], envFiles: [])
+    /// The project's directory on the sending machine.
+    var origin: String
+    var variables: [String: String] = [:]
+    var secrets: [SecretCommand: [UInt8]] = [:]
+    /// The writable binds, below the top.
+    var binds: [String] = []
+
+    /// The project's directory below the top.
+    var directory: String { "files/of/\(name)" }
+
+    /// The place below the top of a path of the sending machine; nil where it is too far from the project.
+    func place(of path: String) -> String? {
+        let whole: String = MountRoles.whole(
+            AppliedSources.relative(path, to: origin), in: "/top/\(directory)")
+        let climbs: Int = AppliedSources.relative(path, to: origin).split(separator: "/").count { $0 == ".." }
+        return climbs <= 2 ? String(whole.dropFirst("/top/".count)) : nil
+    }
+
+    func encoded() -> [UInt8] {
+        let commands: [CBOR] = secrets.map {
+            .array([.texts($0.key.words), .text($0.key.directory), .text($0.key.subject), .bytes($0.value)])
+        }
+        return CBOR.array([
+            .text(name), .text(namespace), .texts(words), .text(origin), .texts(named.files),
+            .texts(named.composeFiles), .texts(named.envFiles),
+            .texts(variables.flatMap { [$0.key, $0.value] }),
+            .array(commands), .texts(binds),
+        ]).encoded()
+    }
+}
+
+extension SentProject {
+    init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "sent project", atLeast: 10)
+        try self.init(
+            name: fields.text(0), namespace: fields.text(1), words: fields.texts(2), origin: fields.text(3))
+        named = try Named(files: fields.texts(4), composeFiles: fields.texts(5), envFiles: fields.texts(6))
+        let pairs: [String] = try fields.texts(7)
+        for index in stride(from: 1, to: pairs.count, by: 2) { variables[pairs[index - 1]] = pairs[index] }
+        for item in try fields.array(8) {
+            let row = try CBORFields(array: item, of: "secret", atLeast: 4)
+            secrets[try SecretCommand(row.texts(0), in: row.text(1), for: row.text(2))] = try row.bytes(3)
+        }
+        binds = try fields.texts(9)
+        try fields.require(name.isPlainRelativePath && !name.contains("/"), "name")
+        try fields.require(binds.allSatisfy(\.isPlainRelativePath), "binds")
+    }
+}
+
+extension ComposeBuild {
+    /// The same build, from the files that came with a received project.
+    var asReceived: ComposeBuild {
+        guard let (_, top, contexts) = SentProject.received.withLock({ $0 }) else { return self }
+        func moved(_ path: String) -> String {
+            path.isWithin(path: top) ? contexts + path.dropFirst(top.count) : path
+        }
+        var build: ComposeBuild = self
+        (build.context, build.dockerfile) = (moved(context), dockerfile.map(moved))
+        build.directories = directories.mapValues(moved)
+        for case (let name, .copy(let path)) in secrets { build.secrets[name] = .copy(moved(path)) }
+        return build
+    }
+}

@@ -1,0 +1,108 @@
+// `mesh hosts add`: checks a machine over ssh, installs this release there, and joins it. Each step is skipped where it is done.
+//
+// Theory of operation
+//
+//   The steps that change the machine write to a file there, and hold a lock. So a broken connection doesn't end them, and the
+//   next try waits for them. The join token travels on standard input.
+
+import Agent
+import AgentLogic
+import ArgumentParser
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import SystemIO
+import Workloads
+
+struct HostsAdd: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "add", abstract: "Install mesh on machines by ssh, and join them.",
+        discussion: """
+            Each needs Debian, and a login that is root or may use sudo. That user then runs mesh there. Typing it again \
+            continues, or changes nothing. The first five hosts become managers, as by mesh invite --managers.
+
+            Exit codes: 0 all are hosts of the domain; 1 one isn't.
+            """)
+
+    @Argument(
+        help: ArgumentHelp(
+            "[USER@]MACHINE[:PORT], or a name of your ssh config; one or several.", valueName: "machine"))
+    var machines: [String]
+
+    @Option(help: "The machine's name in the domain; by default its hostname.") var name: String?
+    @Option(
+        help: ArgumentHelp("mesh's Debian package; by default this installation.", valueName: "file"),
+        completion: .file())
+    var package: String?
+    @Option(help: "An address at which it reaches this host, as for mesh invite.") var address: [String] = []
+    @OptionGroup var options: ReportOptions
+
+    func validate() throws {
+        guard name == nil || machines.count == 1 else { throw ValidationError("--name is for one machine") }
+        if let name, !WorkloadName.isLabel(name) {
+            throw ValidationError("--name \(name) isn't one label of a-z, 0-9 and -")
+        }
+    }
+
+    func answer() throws -> CommandOutput {
+        let hosts: [SSHHost] = try machines.map { try SSHHost($0) }
+        // A socket's path is short, and so is this directory's.
+        var template: [CChar] = Array("/tmp/mesh-add.XXXXXX".utf8CString)
+        guard let made = mkdtemp(&template) else { throw WriteFailure.unwritable("/tmp") }
+        let scratch = String(cString: made)
+        defer { _ = try? removeTree(scratch) }
+        var release = try ReleaseParcel(package: package, scratch: scratch)
+        var added: [JSON] = []
+        for host in hosts {
+            let machine = NewMachine(host, sharing: scratch + "/ssh", isQuiet: options.json)
+            defer { machine.hangUp() }
+            try machine.install(&release)
+            let joined: String = try machine.membership(options.directories.paths) ?? join(machine)
+            try awaitHeartbeat(of: joined)
+            machine.report("is the host \(joined)")
+            added.append(.object(["machine": .text(host.name), "host": .text(joined)]))
+        }
+        return CommandOutput(text: options.json ? "\(JSON.object(["added": .list(added)]))\n" : "")
+    }
+
+    private func join(_ machine: NewMachine) throws -> String {
+        let words: [String] =
+            ["--managers", "--json"] + address.flatMap { ["--address", $0] } + options.directories.arguments
+        let invitation: CommandOutput = try Invite.parse(words).answer()
+        Notices.send(invitation.warning)
+        try machine.join(by: JSON(parsing: Array(invitation.text.utf8))?["code"].text ?? "", as: name)
+        guard let joined = try machine.membership(options.directories.paths) else {
+            throw CommandError("\(machine.name) hasn't joined", fix: "type this again")
+        }
+        return joined
+    }
+
+    private func awaitHeartbeat(of name: String) throws {
+        let hosts: DomainHosts = try DomainHosts.needed(options.directories.value)
+        let isHeard: Bool = try hosts.runner.wait(deadline: monotonicMilliseconds() + 60_000) {
+            () throws(CommandError) in
+            try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
+        }
+        guard !isHeard else { return }
+        throw CommandError(
+            "\(name) has joined, and isn't heard",
+            fix:
+                "open port 7400/tcp on both, and see mesh check there; a removed host needs mesh join --leave"
+        )
+    }
+
+    /// The hidden subcommand by which a machine says that it is in a domain, and takes part from then on.
+    static let memberSubcommand = "take-part-in"
+
+    static func answerAsMember(of domain: String) throws {
+        let directories = try DirectoryOptions.parse([])
+        guard let files = try TrustFiles(directories.paths), files.bundle.id.description == domain,
+            HostMembership.invalidIssuer(files) == nil, let name = ImageHost.ownName(directories.paths)
+        else { return }
+        _ = try RunningNode(directories.value)
+        DomainPart.takeAgain(directories)
+        try StandardOutput.write(Array("host=\(name)\n".utf8))
+    }
+}

@@ -1,0 +1,132 @@
+// The steps of `mesh hosts add` on one machine, over one ssh connection.
+
+import Agent
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import SystemIO
+import Workloads
+
+struct NewMachine {
+    private var host: SSHHost
+    private let isQuiet: Bool
+
+    var name: String { host.name }
+
+    /// Begins each script. `lasting` runs a step that neither a broken connection ends nor a second try overtakes.
+    private static let prelude = """
+        set -e; here=$HOME/.cache/mesh-add; mkdir -p "$here"; cd "$here"; \
+        lasting() { trap "" HUP; flock -o lock "$@" >said 2>&1 || { tail -n 12 said >&2; exit 1; }; }
+        """
+
+    private static let check = """
+        flock lock true; echo "system=$(uname -s)"; echo "processor=$(uname -m)"; echo "user=$(id -u)"; \
+        ! command -v apt-get >/dev/null || echo "architecture=$(dpkg --print-architecture)"; \
+        ! command -v sudo >/dev/null || echo sudo=yes; \
+        echo "package=$(dpkg-query -W -f '${db:Status-Status} ${Version}' mesh 2>/dev/null)"; \
+        ! command -v mesh >/dev/null || [ -e unfinished ] || echo "digest=$(sha256sum <"$(command -v mesh)" | cut -c 1-64)"
+        """
+
+    /// - Parameter socket: by which all steps share one login.
+    init(_ host: SSHHost, sharing socket: String, isQuiet: Bool) {
+        (self.host, self.isQuiet) = (host, isQuiet)
+        self.host.options = [
+            "-C", "-o", "ControlMaster=auto", "-o", "ControlPath=\(socket)", "-o", "ControlPersist=60",
+        ]
+    }
+
+    func hangUp() { _ = try? ToolRun.run(host.words(options: ["-O", "exit"])) }
+
+    func report(_ step: String) {
+        if !isQuiet { try? StandardOutput.write(Array((Table.visible("\(name): \(step)") + "\n").utf8)) }
+    }
+
+    /// - Returns: the script's lines of the form `NAME=VALUE`. A login may print others.
+    @discardableResult
+    private func run(_ step: String, _ script: String, _ arguments: [String] = [], input: ToolRun.Pipe? = nil)
+        throws(CommandError)
+        -> [String: String]
+    {
+        let run: ToolRun = try ToolRun.run(
+            host.words("\(NewMachine.prelude); \(script)", arguments), through: input)
+        guard run.hasSucceeded else {
+            Notices.send(
+                Table.visibleLines(run.errorOutput.filter { $0 != "\r" }.replacing("\r\n", with: "\n")))
+            throw failure(of: step, run.status)
+        }
+        let lines: [[Substring]] = String(decoding: run.output, as: UTF8.self).split(separator: "\n").map {
+            $0.split(separator: "=", maxSplits: 1)
+        }
+        return Dictionary(lines.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
+    }
+
+    private func failure(of step: String, _ status: Int32) -> CommandError {
+        let isOfSSH: Bool = SSHHost.exitCode(of: status) == SSHHost.failureCode
+        return CommandError(
+            "\(name): \(isOfSSH ? "ssh has failed during " : "")\(step)\(isOfSSH ? "" : " has failed")",
+            fix: "mend what is said above, and type this again, which continues")
+    }
+
+    // MARK: Installing
+
+    func install(_ release: inout ReleaseParcel) throws {
+        let facts: [String: String] = try run("the check", NewMachine.check)
+        guard facts["system"] == "Linux" else {
+            throw CommandError("\(name) runs \(facts["system"] ?? "?")", fix: "mesh needs Linux")
+        }
+        report("is reached, and has the processor \(facts["processor"] ?? "?")")
+        guard !release.isInstalled(facts) else { return report("has this release") }
+        try release.refuse(facts, of: name)
+        guard facts["user"] == "0" || facts["sudo"] != nil else {
+            throw CommandError(
+                "\(name): this user is not root, and there is no sudo",
+                fix: "log in as root, or install mesh there first")
+        }
+        let file: HeldFile = try HeldFile(try release.file())
+        let upload = ToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
+            let next: () throws -> [UInt8] = file.pieces()
+            while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}
+        }
+        // An earlier try may still be installing its own file.
+        let parcel = "release-\(UInt32.random(in: 0 ... .max)).deb"
+        try run(
+            "the transfer",
+            "cat >\"$2\" && echo \"$1  $2\" | sha256sum -c --quiet >&2 || { rm -f \"$2\"; exit 1; }",
+            [file.digest, parcel], input: upload)
+        report("installs mesh, and the packages that it needs")
+        // sudo may ask for a password, on a terminal. An ordinary user's services outlast the login only with lingering.
+        let asks: Bool = facts["user"] != "0" && isatty(STDIN_FILENO) == 1
+        let script = """
+            \(NewMachine.prelude); root=; [ "$(id -u)" = 0 ] || { sudo true; root=sudo; }; \
+            lasting $root env DEBIAN_FRONTEND=noninteractive sh -ec "$1" sh "$here/$2" "$(id -un)"
+            """
+        let steps = """
+            trap 'rm -f "$1"' EXIT; touch unfinished; \(release.installation); \
+            [ "$2" = root ] || loginctl enable-linger "$2" || true; rm unfinished
+            """
+        let options: [String] = asks ? ["-t", "-o", "LogLevel=ERROR"] : ["-T", "-n"]
+        let status: Int32 =
+            ChildProcess(host.words(script, [steps, parcel], options: options)).run() ?? -1
+        guard status == 0 else { throw failure(of: "the installation", status) }
+    }
+
+    // MARK: Joining
+
+    /// The machine's name in this host's domain; nil where it is in none, or in another.
+    func membership(_ paths: MeshPaths) throws -> String? {
+        guard let domain = try TrustFiles(paths)?.bundle.id else { return nil }
+        return try run(
+            "the look at its domain", "flock lock true; cd; mesh \(HostsAdd.memberSubcommand) \"$1\"",
+            ["\(domain)"])["host"]
+    }
+
+    func join(by token: String, as name: String?) throws {
+        report("joins")
+        let input = ToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
+            _ = FileBytes.write(Array((token + "\n").utf8), to: pipe)
+        }
+        try run("the join", "lasting mesh join \"$@\"", name.map { ["--host", $0] } ?? [], input: input)
+    }
+}

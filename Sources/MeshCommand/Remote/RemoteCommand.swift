@@ -1,0 +1,170 @@
+// `MESH_HOST=ssh://USER@MACHINE`: the command runs on that machine, and its files, ports and terminal are here.
+
+import ArgumentParser
+import CLinuxShims
+import Deployments
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+struct RemoteCommand {
+    /// Set for a command that is to end with its ssh connection.
+    private static let tiedVariable = "MESH_ENDS_WITH_SSH"
+
+    let host: SSHHost
+    let words: [String]
+
+    /// Returns only for commands that run here, and call others for their work.
+    func run(_ command: any ParsableCommand) throws {
+        switch command {
+        case is Completion, is Cp: return
+        case let up as Up:
+            let begin: Int = monotonicMilliseconds()
+            let (code, applied) = try send(up)
+            guard code == 0, !up.isDetached else { exit(code) }
+            try up.attach(to: applied, since: begin)
+            exit(0)
+        case let project as any ProjectCommand: exit(try send(project).exitCode)
+        case let forward as Forward: try run(forward)
+        case let page as Page:
+            let port: UInt16 = try page.port ?? RemoteCommand.freePort()
+            execute(
+                words + ["--port", "\(port)"], options: RemoteCommand.tunnel("127.0.0.1:\(port)", to: port))
+        case let exec as Exec:
+            let own: [String: String] = ProcessEnvironment.environment()
+            execute(
+                words, variables: exec.env.compactMap { name in own[name].map { "\(name)=\($0)" } },
+                options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
+        case is Stop, is Restart, is Rm, is Rollback, is Logs:
+            execute(
+                try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
+                options: streams(readsInput: false))
+        default:
+            // ArgumentParser has a command of its own for help.
+            guard CommandList.all().contains(where: { $0.command == type(of: command) }) else { return }
+            execute(
+                words,
+                options: streams(
+                    readsInput: command is Run || command is Join || command is ImagePull
+                        || words.contains("-")))
+        }
+    }
+
+    /// A terminal has one stream for output and errors, so the other side gets one only where all three are this one's.
+    private func streams(readsInput: Bool) -> [String] {
+        [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO].allSatisfy { isatty($0) == 1 }
+            && tcgetpgrp(STDIN_FILENO) == getpgrp()
+            ? ["-t"] : readsInput ? ["-T"] : ["-T", "-n"]
+    }
+
+    private func execute(_ words: [String], variables: [String] = [], options: [String]) -> Never {
+        // ssh would end each session at a terminal with a line of its own.
+        let quiet: [String] = options.contains { $0.hasPrefix("-t") } ? ["-o", "LogLevel=ERROR"] : []
+        ChildProcess.execute(
+            host.words(
+                ofMesh: words, variables: variables + ["\(RemoteCommand.tiedVariable)=1"],
+                options: options + quiet),
+            environment: mesh_environment())
+    }
+
+    /// The names of the workloads in a file here; any other word as it is.
+    private static func workloads(in word: String) throws -> [String] {
+        guard FileStatus(word)?.isDirectory == false,
+            word.contains(where: "./".contains) || word == "Procfile"
+        else {
+            return [word]
+        }
+        return try AppliedFiles([word], trustDomain: nil, isForOtherHost: true).workloads.map(
+            \.spec.workload.description)
+    }
+
+    // MARK: Ports
+
+    private static func tunnel(_ place: String, to port: UInt16) -> [String] {
+        ["-T", "-n", "-o", "ExitOnForwardFailure=yes", "-L", "\(place):127.0.0.1:\(port)"]
+    }
+
+    private static func freePort() throws(CommandError) -> UInt16 {
+        guard let (listener, port) = Socket.listening(onPort: 0, isLoopback: true) else {
+            throw CommandError("no port can be listened on: \(errorText(errno))", fix: "name one by --port")
+        }
+        close(listener)
+        return port
+    }
+
+    private func run(_ forward: Forward) throws -> Never {
+        var words: [String] = ["forward"] + (forward.identity.map { ["--as", $0] } ?? [])
+        words += (forward.options.json ? ["--json"] : []) + forward.options.directories.arguments
+        var options: [String] = []
+        let opened: [OpenedPort] = try forward.ports.map {
+            try OpenedPort(ForwardedPort(parsing: $0, namespace: "default"))
+        }
+        // Below the ports that the kernel gives out.
+        let first = UInt16.random(in: 20_000..<32_000)
+        for (index, (text, port)) in zip(forward.ports, opened).enumerated() {
+            close(port.listener)
+            let there: UInt16 = first + UInt16(index)
+            words += ["--shown", "\(port.forwarded.address) \(port.port)"]
+            words.append("\(there):" + text.split(separator: ":").suffix(2).joined(separator: ":"))
+            options += RemoteCommand.tunnel(port.place, to: there)
+        }
+        execute(words, options: options)
+    }
+
+    // MARK: Projects
+
+    private func send(_ command: any ProjectCommand) throws -> (exitCode: Int32, applied: AppliedFiles) {
+        let applied = try AppliedFiles(
+            command.files, trustDomain: nil, options: command.compose, isForOtherHost: true)
+        let sender = try ProjectSender(
+            applied.workloads, compose: applied.compose,
+            otherFiles: (applied.manifests?.files ?? []) + [applied.alerts?.source].compactMap { $0 },
+            named: try command.namedFiles(), words: words, runs: command.use != .reads)
+        for note in sender.notes { Notices.send(Table.visible(note) + "\n") }
+        let ssh = ChildProcess(host.words(ofMesh: [ReceivedCommand.subcommand], options: ["-T", "-C"]))
+        guard let (process, pipe) = ssh.spawn(piping: STDIN_FILENO) else {
+            throw CommandError("ssh can't be started: \(errorText(errno))", fix: "check its permissions")
+        }
+        let former = signal(SIGPIPE, SIG_IGN)
+        defer { signal(SIGPIPE, former) }
+        var isOpen = true
+        let sent = Result {
+            try sender.write { (frame) throws(CommandError) in
+                isOpen = FileBytes.write(LengthPrefix.frame(frame), to: pipe)
+                if !isOpen {
+                    throw CommandError("the connection to \(host.name) has ended", fix: "type it again")
+                }
+            }
+        }
+        close(pipe)
+        let code: Int32 = SSHHost.exitCode(of: ChildProcess.wait(for: process))
+        if isOpen || code == 0 { try sent.get() }
+        if code == SSHHost.failureCode {
+            Notices.send("mesh: ssh to \(host.name) has failed; typing the command again finishes it\n")
+        }
+        if code == 64, !isOpen {
+            Notices.send("mesh: \(host.name) may have an earlier release; see mesh upgrade\n")
+        }
+        return (code, applied)
+    }
+
+    // MARK: On the other machine
+
+    /// Without a terminal sshd sends no signal when its connection ends, and a command that writes nothing would stay.
+    static func endWithConnection() {
+        guard getenv(tiedVariable) != nil else { return }
+        unsetenv(tiedVariable)
+        guard isatty(STDOUT_FILENO) == 0 else { return }
+        let parent: pid_t = getpid()
+        _ = ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            if Poll.wait(for: Poll.Source(STDOUT_FILENO, events: 0), milliseconds: -1) == .ready {
+                kill(parent, SIGHUP)
+            }
+            return 0
+        }
+    }
+}

@@ -1,0 +1,60 @@
+import Applications
+import SeededInput
+import Testing
+
+@testable import Deployments
+@testable import MeshCommand
+
+@Suite("Projects for another host")
+struct RemoteTests {
+    @Test("a .dockerignore leaves out what docker leaves out")
+    func ignored() {
+        let ignored = IgnoredFiles(
+            "# a comment\r\nnode_modules\n/build/\n**/*.log\n*.md\n!README.md\ndocs/**\n")
+        for path in [
+            "node_modules", "node_modules/a/b", "build/x", "a.log", "a/b/c.log", "NOTES.md", "docs/a",
+        ] {
+            #expect(ignored.has(path), "\(path)")
+        }
+        for path in ["", "src/node_modules", "README.md", "src/NOTES.md", "docs", "builder", "# a comment"] {
+            #expect(!ignored.has(path), "\(path)")
+        }
+        #expect(!IgnoredFiles("*\n!src").has("src/main.c") && IgnoredFiles("*\n!src").has("other/main.c"))
+    }
+
+    @Test("a path keeps its way from the project's directory, up to two levels above it")
+    func places() {
+        let project = SentProject(name: "shop", namespace: "shop", words: [], origin: "/srv/a/code/deploy")
+        #expect(project.place(of: "/srv/a/code/deploy/conf/a") == "files/of/shop/conf/a")
+        #expect(
+            project.place(of: "/srv/a/code") == "files/of" && project.place(of: "/srv/a/b") == "files/b")
+        #expect(project.place(of: "/etc/passwd") == nil)
+    }
+
+    @Test(
+        "a machine's name is never an option or a command",
+        arguments: ["-oProxyCommand=x", "a b", "root@", "root@-x", "a;b", "$(x)", "a:0", "a:x", "", "ssh://"])
+    func refused(text: String) {
+        let failure = #expect(throws: (any Error).self) { try SSHHost(text) }
+        #expect("\(failure as Any)".contains("names no machine"))
+    }
+}
+
+@Suite struct SentProjectMutationTests {
+    private static let property: Mutations.Property = (
+        "sent-project",
+        { bytes in
+            guard let project = try? SentProject(canonical: bytes) else { return }
+            precondition(!project.directory.split(separator: "/").contains(".."))
+            _ = IgnoredFiles(project.words.joined(separator: "\n")).has(project.origin)
+        }
+    )
+
+    @Test("no damage to a sent project ends its reader, or leads out of its place")
+    func mutations() throws {
+        var project = SentProject(name: "shop", namespace: "shop", words: ["**/a", "!a/[b"], origin: "/a/b")
+        (project.variables, project.binds) = (["A": "b"], ["files/of/shop/data"])
+        project.secrets[SecretCommand(["pass", "db"], in: "/a", for: "db")] = [1]
+        try Mutations.check("sent-project", of: [Self.property], from: [project.encoded()])
+    }
+}
