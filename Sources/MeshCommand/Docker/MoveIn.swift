@@ -106,14 +106,19 @@ struct MoveIn {
             return "runs, and its service \(writer.service) has data"
         }
         if record.isUnfinished { return "was stopped for a move that broke off" }
-        let known = Set(try DomainHosts.ofVolumes(paths)?.all().flatMap(\.hostStatus.volumes) ?? [])
-            .union(ManagedVolume.all(in: paths).map(\.title))
+        let known: Set<String> = try storedVolumes()
         let named: String? = project.namedVolumes.first {
             dockerVolumes.contains($0.dockerName) && !known.contains("\(namespace)/\($0.meshName)")
         }?.dockerName
         let isNew: Bool = !known.contains { $0.hasPrefix(namespace + "/") }
         let unnamed: String? = isNew ? containers.flatMap(\.mounts).first(where: \.isVolume)?.source : nil
         return (named ?? unnamed).map { "has the volume \($0), which would begin empty here" }
+    }
+
+    /// The titles of mesh's volumes, on any host.
+    private func storedVolumes() throws -> Set<String> {
+        Set(try DomainHosts.ofVolumes(paths)?.all().flatMap(\.hostStatus.volumes) ?? [])
+            .union(ManagedVolume.all(in: paths).map(\.title))
     }
 
     private static func holdsData(_ mount: ComposeContainer.Mount) -> Bool {
@@ -202,8 +207,7 @@ struct MoveIn {
     mutating func takeData(of applied: AppliedFiles) throws {
         guard !isCopied || replaces && !isRunningInMesh else { return }
         let volumes: [String: String] = try volumes(of: applied)
-        let stored = Set(try DomainHosts.ofVolumes(paths)?.all().flatMap(\.hostStatus.volumes) ?? [])
-            .union(ManagedVolume.all(in: paths).map(\.title))
+        let stored: Set<String> = try storedVolumes()
         if !replaces,
             let title = volumes.keys.sorted().first(where: {
                 stored.contains($0) && !record.volumes.contains($0)
@@ -256,11 +260,7 @@ struct MoveIn {
     mutating func goBack(_ workloads: [WorkloadName], _ options: ReportOptions) -> String? {
         guard hasStopped || record.isUnfinished else { return nil }
         do {
-            let works: [PlacedList.Work] = try StandingWork.all(directories.value)
-            var subjects = try ManagedNames.parse(["none"])
-            subjects.names = workloads.filter { name in works.contains { $0.workload == name } }.map(
-                \.description)
-            if !subjects.names.isEmpty { _ = try OrderChange.stop.run(subjects, options) }
+            _ = try StandingWork.change(workloads, by: .stop, options)
             try? engine.clean()
             try record.undo(by: engine.docker, among: containers)
             return "docker's project runs as before"

@@ -32,18 +32,6 @@ extension ServiceCommand {
         try project.refuseOutsiders(in: options.directories.paths)
         return (applied, project)
     }
-
-    /// Changes the orders of those of the workloads that have one.
-    func change(_ names: [WorkloadName], by change: OrderChange, where isDue: (Bool) -> Bool = { _ in true })
-        throws -> CommandOutput
-    {
-        let works: [PlacedList.Work] = try StandingWork.all(options.directories.value)
-        var subjects = try ManagedNames.parse(["none"])
-        subjects.names = names.filter { name in works.contains { $0.workload == name && isDue($0.isWanted) } }
-            .map(\.description)
-        return subjects.names.isEmpty
-            ? ManagedOutcomes().answer(json: options.json) : try change.run(subjects, options)
-    }
 }
 
 enum StandingWork {
@@ -53,6 +41,19 @@ enum StandingWork {
         let domain: DomainHosts? = try DomainHosts(runner)
         try domain?.waitUntilHeard()
         return try DomainHosts(own: runner).placed().works + (domain?.placed().works ?? [])
+    }
+
+    /// Changes the orders of those of the workloads that have one.
+    static func change(
+        _ names: [WorkloadName], by change: OrderChange, _ options: ReportOptions,
+        where isDue: (Bool) -> Bool = { _ in true }
+    ) throws -> CommandOutput {
+        let works: [PlacedList.Work] = try all(options.directories.value)
+        var subjects = try ManagedNames.parse(["none"])
+        subjects.names = names.filter { name in works.contains { $0.workload == name && isDue($0.isWanted) } }
+            .map(\.description)
+        return subjects.names.isEmpty
+            ? ManagedOutcomes().answer(json: options.json) : try change.run(subjects, options)
     }
 }
 
@@ -91,7 +92,8 @@ struct Up: ServiceCommand {
         (apply.services, apply.build, apply.pull) = (services, build, pull == "always")
         var answer: CommandOutput = try apply.answer()
         guard removeOrphans, answer.exitCode == 0 else { return answer }
-        let removed = try change(try read().compose.departed(in: options.directories.paths), by: .remove)
+        let removed = try StandingWork.change(
+            try read().compose.departed(in: options.directories.paths), by: .remove, options)
         answer.warning += options.json ? "" : removed.text
         return answer
     }
@@ -166,7 +168,8 @@ struct Down: ServiceCommand {
                 fix: "type mesh down, and then on that host: mesh volume remove \(title)")
         }
         let names: [WorkloadName] = try applied.workloads(of: services, withNeeds: false).map(\.spec.workload)
-        var answer = try change(names + (removeOrphans ? project.departed(in: paths) : []), by: .remove)
+        var answer = try StandingWork.change(
+            names + (removeOrphans ? project.departed(in: paths) : []), by: .remove, options)
         guard !own.isEmpty, answer.exitCode == 0 else { return answer }
         let removed: CommandOutput = try VolumeRemove.parse(own + options.directories.arguments).answer()
         answer.warning += removed.warning
@@ -196,7 +199,7 @@ struct Start: ServiceCommand {
         else {
             throw CommandError("there is no service to start", fix: "mesh up -d makes them")
         }
-        return try change(names, by: .restart) { isWanted in !isWanted }
+        return try StandingWork.change(names, by: .restart, options) { isWanted in !isWanted }
     }
 }
 
