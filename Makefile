@@ -73,11 +73,13 @@ deb:
 	@Scripts/dependencies package
 	@Deploy/deb
 
-# Everything that is published, from the sources alone: the same bytes each time.
+# Everything that is published, from the sources alone: the same bytes each time. The licences and the bill of materials
+# are read from .build/checkouts, which that build doesn't fill.
 release:
 	@Scripts/set-up build
 	@Scripts/dependencies package
 	@Scripts/build-published
+	@$(SWIFT) package resolve
 	@MESH_BIN=.build/published/release Deploy/release
 
 clean:

@@ -93,7 +93,7 @@ func probe(_ path: String, _ imports: [Target.Dependency], exclude: [String] = [
         swiftSettings: common)
 }
 
-/// docs/ARCHITECTURE.md describes these modules.
+/// docs/internals/architecture.md describes these modules.
 let productTargets: [Target] = [
     // C: system libraries by module map, and our own shims.
     .systemLibrary(name: "CSodium"),
@@ -215,6 +215,7 @@ let productTargets: [Target] = [
 
 let testTargets: [Target] = [
     support("Support/SeededInput", []),
+    support("Support/ProgramFiles", []),
 
     tests("Unit/TidyTests", []),
     tests("Unit/WorkloadsTests", ["Identity", "Primitives", "SeededInput", "Workloads"]),
@@ -253,7 +254,8 @@ let testTargets: [Target] = [
         [
             "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient",
             "HostSupport",
-            "Identity", "Images", "Inspection", "MeshCommand", "Placement", "Primitives", "SeededInput",
+            "Identity", "Images", "Inspection", "Launcher", "MeshCommand", "Placement", "Primitives",
+            "SeededInput",
             "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
 
@@ -285,7 +287,8 @@ let testTargets: [Target] = [
         ]),
     tests(
         "Process/LauncherTests",
-        ["Identity", "Launcher", "Primitives", "SystemIO", "Workloads", "mesh-launch"], exclude: ["Fixtures"]),
+        ["Identity", "Launcher", "Primitives", "ProgramFiles", "SystemIO", "Workloads", "mesh-launch"],
+        exclude: ["Fixtures"]),
     tests(
         "Process/SidecarTests",
         [
@@ -319,7 +322,7 @@ let testTargets: [Target] = [
         name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
 
     tests(
-        "EndToEnd/MeshTests", ["Simulator"],
+        "EndToEnd/MeshTests", ["ProgramFiles", "Simulator"],
         exclude: [
             "OneHost/Control/otlp-collector.py", "OneHost/Control/browse.py",
             "OneHost/Datapaths/probe-client.py",

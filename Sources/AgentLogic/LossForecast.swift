@@ -161,9 +161,12 @@ package struct LossForecast {
     }
 
     private func withoutCopy(_ group: VolumeGroup) -> Outcome {
-        guard let settings = group.members.lazy.compactMap(\.spec.placement.data.backup).first,
-            settings.host != host, let volume = group.volumes.first,
-            let time = before.status(of: host)?.details.record(of: volume)?.backups.time, time > 0
+        guard let settings = group.backups.first,
+            settings.host != host, let details = before.status(of: host)?.details,
+            let time = (group.volumes.prefix(1) + group.dataVolumes).map({
+                group.backupTime(of: details.record(of: $0))
+            }).min(),
+            time > 0
         else { return .losesData }
         return .waitsForBackup(age: max(0, before.now - Int(clamping: time)), place: settings.repository)
     }

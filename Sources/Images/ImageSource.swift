@@ -16,8 +16,8 @@ package struct ImageSource {
     var registry: String?
     /// A registry on this host may use plain HTTP.
     var isLocal = false
-    /// The registry's credentials file, used in place of the user's own login files.
-    var loginFile: String?
+    /// The login that is used in place of the user's own login files.
+    var login: RegistryLogin?
     /// A registry that sends nothing for so many seconds is given up.
     package var timeout = 60
     /// Other hosts of the domain, in place of `reference`.
@@ -48,7 +48,7 @@ package struct ImageSource {
     mutating func resolve(_ name: ImageName) throws(CommandError) -> (index: String, platforms: [String])? {
         guard domain == nil, registry != nil else { return nil }
         let deadline: Int = monotonicMilliseconds() + timeout * 1_000
-        let run: ToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2"] + inspection + [reference]) {
+        let run: ToolRun = try skopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
             monotonicMilliseconds() > deadline
         }
         guard run.hasSucceeded else { throw ImageToolErrors.failure(run.errorOutput, self) }
@@ -68,16 +68,25 @@ package struct ImageSource {
         return (index, Array(platforms.sorted().prefix(32)))
     }
 
-    /// - Parameter hasStalled: asked each second; true gives the registry up.
-    private func skopeo(_ words: [String], isShown: Bool = false, hasStalled: @escaping () -> Bool)
-        throws(CommandError) -> ToolRun
-    {
+    /// - Parameters:
+    ///   - optionPrefix: begins the names of the subcommand's options for the source.
+    ///   - hasStalled: asked each second; true gives the registry up.
+    private func skopeo(
+        _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
+    ) throws(CommandError) -> ToolRun {
         let isHidden = ImageSource.hideLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
+        // Only skopeo gets the file, and none of the programs that unpack the image.
+        let loginFile: InheritedFile? = try login?.file(for: registry ?? "")
+        defer { withExtendedLifetime(loginFile) {} }
+        let access: [String] =
+            (loginFile.map { ["--\(optionPrefix)authfile", $0.path] } ?? [])
+            + (isLocal ? ["--\(optionPrefix)tls-verify=false"] : [])
+        let subcommand: [String] = [words[0]] + access + words.dropFirst()
         var isGivenUp: Bool = false
         // skopeo goes by the processor that it was built for, and mesh by the kernel's answer.
         let run = try ToolRun.run(
-            ["skopeo", "--override-arch", ImageProcessor.own] + policy + words, isShown: isShown
+            ["skopeo", "--override-arch", ImageProcessor.own] + policy + subcommand, isShown: isShown
         ) {
             isGivenUp = registry != nil && hasStalled()
             return isGivenUp
@@ -98,8 +107,8 @@ package struct ImageSource {
         var last = ""
         var since = monotonicMilliseconds()
         let words: [String] =
-            ["copy", "--retry-times", "2"] + options + access + [reference, "oci:\(layout):image"]
-        let run: ToolRun = try skopeo(words, isShown: isShown) {
+            ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
+        let run: ToolRun = try skopeo(words, optionPrefix: "src-", isShown: isShown) {
             let now = ImageSource.progress(in: layout)
             if now != last {
                 last = now
@@ -132,7 +141,7 @@ package struct ImageSource {
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = monotonicMilliseconds() + timeout * 1_000
-        let run: ToolRun = try skopeo(["inspect", "--config", "--raw"] + inspection + [reference]) {
+        let run: ToolRun = try skopeo(["inspect", "--config", "--raw", reference]) {
             monotonicMilliseconds() > deadline
         }
         // A registry that refuses this request would otherwise leave the image without its check.
@@ -147,13 +156,5 @@ package struct ImageSource {
         let home = getenv("HOME").map { String(cString: $0) } ?? ""
         let files = ["\(home)/.config/containers/policy.json", "/etc/containers/policy.json"]
         return files.contains { Glibc.access($0, R_OK) == 0 } ? [] : ["--insecure-policy"]
-    }
-
-    private var access: [String] {
-        (loginFile.map { ["--src-authfile", $0] } ?? []) + (isLocal ? ["--src-tls-verify=false"] : [])
-    }
-
-    private var inspection: [String] {
-        (loginFile.map { ["--authfile", $0] } ?? []) + (isLocal ? ["--tls-verify=false"] : [])
     }
 }

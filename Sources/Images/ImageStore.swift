@@ -99,18 +99,10 @@ package struct ImageStore {
         defer { close(lock) }
         let layout = "\(paths.comingImagesDirectory)/\(getpid())-\(monotonicMilliseconds())"
         let tree = layout + ".tree"
-        let loginFile = layout + ".login"
-        defer {
-            _ = try? UserNamespaceRun.removeTrees([
-                layout, tree, loginFile, layout + ".gzip", tree + ".link",
-            ])
-        }
+        defer { _ = try? UserNamespaceRun.removeTrees([layout, tree, layout + ".gzip", tree + ".link"]) }
         try PrivateDirectory.make(layout, in: paths)
         var source = source
-        if let login {
-            try login.write(for: name.registry, to: loginFile)
-            source.loginFile = loginFile
-        }
+        source.login = login
         let version = try source.resolve(name)
         let staging = BlobStaging(layout: layout, paths: paths)
         if source.domain == nil {

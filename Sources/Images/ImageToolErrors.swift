@@ -21,7 +21,7 @@ package enum ImageToolErrors {
             return CommandError(
                 "\(registry) gives out no more images for now", fix: "wait, or log in: --login USER")
         }
-        if has("unauthorized", "authentication required", "denied"), source.loginFile != nil {
+        if has("unauthorized", "authentication required", "denied"), source.login != nil {
             return CommandError(
                 "\(registry) doesn't take that user and password for \(source.title)",
                 fix: "try again, and check the image's name")
@@ -35,6 +35,11 @@ package enum ImageToolErrors {
         }
         if has("manifest unknown", "name unknown", "not found", " 404 ", " 404,") {
             return CommandError("\(registry) has no \(source.title)", fix: "check its name and tag")
+        }
+        if has("proxyconnect") {
+            return CommandError(
+                "the proxy for \(registry) can't be reached: \(lastOutput(said))",
+                fix: "set HTTPS_PROXY to another one, or to nothing; for update:, mesh apply keeps it")
         }
         if has("no such host", "server misbehaving", "temporary failure in name resolution") {
             return CommandError(

@@ -1,5 +1,7 @@
 // The logins and the proxy for `update:`. The runner has neither the user's session nor its variables, so mesh keeps both for as
 // long as a workload follows a tag of that repository.
+//
+// Commands and scheduled updates run side by side, so each change reads the file again under a lock.
 
 import Glibc
 import HostClient
@@ -9,21 +11,24 @@ import SystemIO
 import Workloads
 
 package struct RegistryAccess {
-    private static let variableNames: [String] =
-        ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].flatMap { [$0, $0.lowercased()] } + [
-            "SSL_CERT_FILE", "SSL_CERT_DIR",
-        ]
+    /// A session that sets one variable of a group decides the whole group.
+    private static let variableGroups: [[String]] = [
+        ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"], ["NO_PROXY", "no_proxy"],
+        ["SSL_CERT_FILE", "SSL_CERT_DIR"],
+    ]
 
     private let paths: MeshPaths
-    /// By repository. The login is under the key `login`, beside the variables.
-    private var entries: [String: [String: String]]
 
     package init(_ paths: MeshPaths) {
         self.paths = paths
+    }
+
+    /// By repository. The login is under the key `login`, beside the variables.
+    private var entries: [String: [String: String]] {
         let item: CBOR? = FileBytes.read(paths.registryAccessFile, followsLink: false).flatMap {
             try? CBOR(canonical: $0)
         }
-        entries = (item?.asMembers ?? [:]).mapValues { ($0.asMembers ?? [:]).compactMapValues(\.asText) }
+        return (item?.asMembers ?? [:]).mapValues { ($0.asMembers ?? [:]).compactMapValues(\.asText) }
     }
 
     private static func key(_ name: ImageName) -> String { "\(name.registry)/\(name.repository)" }
@@ -41,45 +46,75 @@ package struct RegistryAccess {
         RegistryLogin(encoded: entries[RegistryAccess.key(name)]?["login"])
     }
 
-    /// Keeps this process's proxy, and the given login or the user's. Without either the former login stays.
-    package mutating func keep(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
-        var entry: [String: String] = ProcessEnvironment.environment().filter {
-            RegistryAccess.variableNames.contains($0.key)
+    /// This process's variables, and the kept ones of each group that it lacks, as under sudo, cron or ssh.
+    static func variables(own: [String: String], kept: [String: String]) -> [String: String] {
+        variableGroups.reduce(into: [:]) { variables, group in
+            let source: [String: String] = group.contains { own[$0] != nil } ? own : kept
+            for variable in group { variables[variable] = source[variable] }
         }
-        entry["login"] = (given ?? RegistryLogin.find(for: name)?.login ?? login(for: name))?.encoded
-        guard entries.updateValue(entry, forKey: RegistryAccess.key(name)) ?? [:] != entry else { return }
-        try paths.makeImageDirectories()
-        try save()
     }
 
-    /// Runs `body` with the kept variables, unless this process has a proxy or certificates of its own.
+    /// Keeps this process's proxy, and the given login or the user's. Where it has none, the former one stays.
+    package func keep(_ given: RegistryLogin? = nil, for name: ImageName) throws(CommandError) {
+        let login: RegistryLogin? = given ?? RegistryLogin.find(for: name)?.login
+        try paths.makeImageDirectories()
+        try change { entries in
+            let former: [String: String] = entries[RegistryAccess.key(name)] ?? [:]
+            var entry: [String: String] = RegistryAccess.variables(
+                own: ProcessEnvironment.environment(), kept: former)
+            entry["login"] = login?.encoded ?? former["login"]
+            entries[RegistryAccess.key(name)] = entry.isEmpty ? nil : entry
+        }
+    }
+
+    /// Stops other processes from sweeping until this one ends. `mesh apply` keeps a login before an order follows its repository.
+    package func suspendSweeps() {
+        try? paths.makeImageDirectories()
+        flock(open(paths.registryAccessLockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600), LOCK_SH)
+    }
+
+    /// Runs `body` with the kept variables that this process lacks.
     func using<Value>(_ name: ImageName, _ body: () throws(CommandError) -> Value) throws(CommandError)
         -> Value
     {
-        let hasOwn: Bool = RegistryAccess.variableNames.contains { getenv($0) != nil }
-        let kept: [String: String] =
-            hasOwn
-            ? [:]
-            : (entries[RegistryAccess.key(name)] ?? [:]).filter {
-                RegistryAccess.variableNames.contains($0.key)
-            }
+        let own: [String: String] = ProcessEnvironment.environment()
+        let kept: [String: String] = RegistryAccess.variables(
+            own: own, kept: entries[RegistryAccess.key(name)] ?? [:]
+        ).filter { own[$0.key] == nil }
         for (variable, value) in kept { setenv(variable, value, 1) }
         defer { for variable in kept.keys { unsetenv(variable) } }
         return try body()
     }
 
     /// Forgets the repositories that no workload follows any more.
-    package func sweep() {
-        guard !entries.isEmpty, case let followed = followed, !entries.keys.allSatisfy(followed.contains)
-        else { return }
-        var rest: RegistryAccess = self
-        rest.entries = entries.filter { followed.contains($0.key) }
-        try? rest.save()
+    ///
+    /// - Parameter removed: the workloads whose repositories are swept even while sweeps are suspended.
+    package func sweep(after removed: [WorkloadSpec] = []) {
+        guard FileStatus(paths.imagesDirectory) != nil else { return }
+        try? change { entries in
+            guard !entries.isEmpty else { return }
+            // The orders are read last, since an apply that has just ended has stored its own.
+            let lock: CopiedFile? = try? CopiedFile(paths.registryAccessLockFile, O_RDONLY)
+            let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
+            let swept: [String] =
+                isSuspended ? removed.flatMap(\.imageNames).map(RegistryAccess.key) : Array(entries.keys)
+            for key in Set(swept).subtracting(followed) { entries[key] = nil }
+        }
     }
 
-    private func save() throws(CommandError) {
-        let item: CBOR = .members(entries.filter { !$0.value.isEmpty }) { .members($0, as: CBOR.text) }
-        try KeyFiles.replace(
-            paths.registryAccessFile, item.encoded(), draft: "\(paths.registryAccessFile).\(getpid())")
+    private func change(_ body: (inout [String: [String: String]]) -> Void) throws(CommandError) {
+        guard let lock = try? CopiedFile(paths.imagesDirectory, O_RDONLY) else {
+            throw WriteFailure.unwritable(paths.registryAccessFile)
+        }
+        flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
+        // A killed process may have left its draft, with logins in it.
+        unlink(paths.registryAccessFile + FileBytes.draftSuffix)
+        let former: [String: [String: String]] = entries
+        var changed: [String: [String: String]] = former
+        body(&changed)
+        guard changed != former else { return }
+        let item: CBOR = .members(changed) { .members($0, as: CBOR.text) }
+        try KeyFiles.replace(paths.registryAccessFile, item.encoded())
     }
 }

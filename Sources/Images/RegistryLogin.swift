@@ -1,4 +1,4 @@
-// A user and a password for a registry, which no other process sees: skopeo reads them from a file that is removed at once.
+// A user and a password for a registry, which no other process sees: skopeo reads them from a file in memory.
 
 import Glibc
 import HostSupport
@@ -21,15 +21,12 @@ package struct RegistryLogin {
     }
 
     /// In the form of docker's own file.
-    func write(for registry: String, to path: String) throws(CommandError) {
+    func file(for registry: String) throws(CommandError) -> InheritedFile {
         let entry = JSON.object(["auth": .text(encoded)])
         let content = JSON.object([
             "auths": .object([JSON.Member(key: registry, value: entry)])
         ])
-        do { try FileBytes.create(path, with: Array("\(content)".utf8), isDurable: false) } catch {
-            throw CommandError(
-                "\(path) can't be written: \(errorText(error.code))", fix: "make room on the disk")
-        }
+        return try InheritedFile(Array("\(content)".utf8))
     }
 }
 

@@ -1,6 +1,5 @@
 // Asks a registry for a tag's digest by HEAD, which registries with limits don't count as a pull. skopeo has no such command.
 
-import CLinuxShims
 import Glibc
 import HostSupport
 import Primitives
@@ -80,15 +79,12 @@ package enum TagProbe {
 
     /// The fields reach curl through a file in memory, since they may hold a password.
     private static func curl(_ words: [String], _ fields: [String]) -> [UInt8]? {
-        let file: Int32 = mesh_memory_file("fields")
-        defer { close(file) }
-        guard FileBytes.write(Array(fields.map { $0 + "\n" }.joined().utf8), to: file),
-            fcntl(file, F_SETFD, 0) == 0
-        else { return nil }
+        guard let file = try? InheritedFile(Array(fields.map { $0 + "\n" }.joined().utf8)) else { return nil }
+        defer { withExtendedLifetime(file) {} }
         let options: [String] = [
             "curl", "--disable", "--silent", "--globoff", "--suppress-connect-headers", "--connect-timeout",
             "5", "--max-time", "20",
-            "--header", "@/proc/self/fd/\(file)",
+            "--header", "@" + file.path,
         ]
         return (try? ToolRun.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
     }

@@ -179,9 +179,11 @@ extension DomainKnowledge {
                     == true
         }
         guard dead != self.dead || absent != self.absent || areHostsChanged else { return }
-        living = Set(hosts.keys).subtracting(dead)
-        (self.dead, self.absent, areHostsChanged, changedAt) = (dead, absent, false, now)
-        doubtAll()
+        let living: Set<String> = Set(hosts.keys).subtracting(dead)
+        for name in living.symmetricDifference(self.living).union(absent.symmetricDifference(self.absent)) {
+            if let known = hosts[name] { doubtAssignments(of: known.hostStatus) }
+        }
+        (self.living, self.dead, self.absent, areHostsChanged, changedAt) = (living, dead, absent, false, now)
     }
 
     private mutating func hold(_ lost: Set<String>, at now: MonotonicTime) {

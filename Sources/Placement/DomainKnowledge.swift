@@ -159,9 +159,15 @@ struct DomainKnowledge: Sendable {
 
     mutating func doubtAll() { doubts = Set(specs.keys) }
 
+    /// A host that comes or goes fills or opens only the slots that it claims.
+    mutating func doubtAssignments(of host: HostStatus) {
+        for slot in host.assignments.keys { doubts.insert(slot.workload) }
+    }
+
     /// Marks the workloads whose slots may have been opened or filled by a change in a host's status.
     mutating func doubtChanges(from old: HostStatus?, to new: HostStatus) {
-        guard let old, old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
+        guard let old else { return doubtAssignments(of: new) }
+        guard old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
         for (slot, claim) in new.assignments where old.assignments[slot] != claim {
             doubts.insert(slot.workload)
         }

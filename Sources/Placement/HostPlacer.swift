@@ -226,6 +226,26 @@ package struct HostPlacer: Sendable {
     /// The statuses of all hosts including this one, sorted by name.
     package var allHosts: [HostStatus] { (others + [hostStatus]).sorted { $0.host < $1.host } }
 
+    /// Stands for another host's status and life: it changes when either does.
+    package struct HostMark: Equatable {
+        let host: String
+        let run: UInt64
+        let number: UInt64
+        let isAlive: Bool
+    }
+
+    /// In an order that lasts for as long as the hosts are the same.
+    package func marks(at now: MonotonicTime) -> [HostMark] {
+        knowledge.hosts.map { host, known in
+            HostMark(
+                host: host, run: known.hostStatus.begun, number: known.hostStatus.number,
+                isAlive: knowledge.isAlive(host, at: now))
+        }
+    }
+
+    /// Whether each host watches only some of the others.
+    package var isLargeDomain: Bool { knowledge.hosts.count > Limits.watchedHosts }
+
     /// This host, and the hosts that were alive at the last decision.
     var livingHosts: [HostStatus] {
         [hostStatus] + knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }

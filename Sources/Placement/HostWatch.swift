@@ -177,7 +177,7 @@ extension HostPlacer {
 
     /// The least time between two statuses of this host. Each goes to all others, so a large or late domain gathers changes.
     package var statusPause: MonotonicTime.Duration {
-        guard knowledge.hosts.count > Limits.watchedHosts else { return .seconds(0) }
+        guard isLargeDomain else { return .seconds(0) }
         return min(
             Limits.statusPausePerHost * UInt64(knowledge.hosts.count) * knowledge.slowdown,
             Limits.statusPauseMaximum)

@@ -26,6 +26,8 @@ final class Runner {
     enum Source {
         case listener
         case signals
+        /// The files of `CalmWatch`.
+        case files
         case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
         /// A check's end or output.
@@ -213,6 +215,7 @@ final class Runner {
     }
 
     private func take(_ token: UInt64) {
+        if case .files? = sources[token] { return calm.takeSignal() }
         if token != relay { calm.hasEvent = true }
         switch sources[token] {
         case .listener?: accept()
@@ -249,7 +252,7 @@ final class Runner {
         case .delivery(let pidfd)?:
             sources[token] = nil
             close(pidfd)
-        case nil: return
+        case .files?, nil: return
         }
     }
 

@@ -14,7 +14,7 @@ struct SiteChanges {
     private(set) var pace = LookPace(at: monotonicMilliseconds())
     private let paths: MeshPaths
     private var revisions: RevisionWatch
-    private let files: DirectoryWatch? = try? DirectoryWatch(watchesMaximum: 64)
+    private let files: ChangeSignal? = ChangeSignal()
     private var seesAll = false
 
     init(_ paths: MeshPaths) {
@@ -22,16 +22,10 @@ struct SiteChanges {
         revisions = RevisionWatch(paths)
     }
 
-    /// Call it before the directories are read. For one that is missing, the nearest one above it is watched.
+    /// Call it before the directories are read.
     mutating func watch(_ directories: [String]) {
         if !revisions.isOpen { revisions = RevisionWatch(paths) }
-        seesAll = directories.allSatisfy { path in
-            let above = sequence(first: path) { $0.count > 1 ? FilePath.directory(of: $0) : nil }
-            let directory: Int32 = open(
-                above.first { FileStatus($0) != nil } ?? path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-            defer { close(directory) }
-            return (try? files?.add(directory, as: 0)) != nil
-        }
+        seesAll = files?.watch(directories) == true
     }
 
     /// - Returns: whether something has changed.
@@ -44,7 +38,7 @@ struct SiteChanges {
         // Changes come in bursts.
         usleep(50_000)
         revisions.waitForChange(milliseconds: 0)
-        _ = files?.take()
+        files?.clear()
         pace.noteChange(at: monotonicMilliseconds())
         return true
     }

@@ -18,14 +18,15 @@ package enum VolumeChecks {
         let hosts: [ViewedHost] = (try? DomainHosts.ofVolumes(paths)?.all()) ?? []
         let own = ImageHost.ownName(paths)
         return ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
-            let volume = group.volumes[0]
-            let record =
+            func recordAtHome(of volume: String) -> VolumeRecord? {
                 group.home.isEmpty || group.home == own
-                ? VolumeRecords(paths: paths).record(of: volume)
-                : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.record(of: volume)
+                    ? VolumeRecords(paths: paths).record(of: volume)
+                    : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.record(of: volume)
+            }
+            let record: VolumeRecord? = recordAtHome(of: group.volumes[0])
             return (group.copies > 1 ? [copies(group, hosts, record?.trouble ?? "")] : [])
                 + takeover(group, paths)
-                + (group.backups.isEmpty ? [] : [backups(group, record?.backups ?? .init(), paths)])
+                + (group.backups.isEmpty ? [] : [backups(group, recordAtHome, paths)])
         }
     }
 
@@ -93,11 +94,11 @@ package enum VolumeChecks {
             fix: isPossible ? "the next one is on its way" : "they need further hosts that may run it")
     }
 
-    private static func backups(_ group: VolumeGroup, _ noted: VolumeRecord.Backups, _ paths: MeshPaths)
+    private static func backups(_ group: VolumeGroup, _ record: (String) -> VolumeRecord?, _ paths: MeshPaths)
         -> Finding
     {
         let settings = group.backups.first ?? BackupSettings()
-        let state = noted.counting(for: settings)
+        let state = (record(group.volumes[0])?.backups ?? .init()).counting(for: settings)
         func ago(_ time: UInt64) -> String {
             time == 0 ? "never" : Amount.duration(seconds: max(0, WallClock.now() - Int(time))) + " ago"
         }
@@ -114,6 +115,9 @@ package enum VolumeChecks {
             return .bad("backups", text, fix: loss.description)
         }
         if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
+        if state.time != 0, let lacking = group.volumesWithoutBackup(record).first {
+            return .bad("backups", text, fix: "it lacks \(lacking); the next one is on its way")
+        }
         if settings.host == group.home {
             return .note("backups", text, fix: "they are on its own home, \(group.home): name another place")
         }

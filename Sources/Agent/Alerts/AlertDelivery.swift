@@ -1,6 +1,5 @@
 // Sends one alert by curl. The address and the password reach it through a file in memory, never as arguments.
 
-import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -39,17 +38,16 @@ package enum AlertDelivery {
             throw Failure(kind: .noCurl)
         }
         let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
-        let file = mesh_memory_file("options")
-        defer { close(file) }
-        guard FileBytes.write(Array(request.configuration.utf8), to: file), fcntl(file, F_SETFD, 0) == 0
-        else {
-            throw Failure(kind: .other, detail: errorText(errno))
+        let file: InheritedFile
+        do { file = try InheritedFile(Array(request.configuration.utf8)) } catch {
+            throw Failure(kind: .other, detail: error.what)
         }
+        defer { withExtendedLifetime(file) {} }
         let words = [
             curl, "--disable", "--silent", "--connect-timeout", "\(connectSeconds)", "--max-time", "20",
             "--output", "/dev/null",
             "--write-out", "%{response_code} %{size_upload} %header{retry-after}", "--config",
-            "/proc/self/fd/\(file)",
+            file.path,
         ]
         let input = ToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(request.body.utf8), to: $0) }
         guard let run = try? ToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }

@@ -83,7 +83,10 @@ struct AlertRequest {
                 case .backup, .copy, .setAside, .certificate, .waiting, .takeover, .update, .site:
                     "mesh check on \(trouble.host)"
                 }
-            lines = [subject + trouble.text, "Since \(incident.since.shortText). See \(command)."]
+            lines = [
+                subject + trouble.text, "Since \(incident.since.shortText). See \(command).",
+                "Runbook: \(trouble.kind.runbook)",
+            ]
         }
         return lines.map(Table.visible).joined(separator: "\n")
     }
@@ -148,7 +151,7 @@ extension Trouble {
     package var json: JSON {
         .object([
             "kind": .text(kind.rawValue), "name": name.isEmpty ? .null : .text(name), "host": .text(host),
-            "title": .text(title), "text": .text(text),
+            "title": .text(title), "text": .text(text), "runbook": .text(kind.runbook),
         ])
     }
 }

@@ -47,17 +47,15 @@ final class ProgramServer {
     private func start(_ query: HostQuery, _ order: ProgramOrder, in instance: String) throws {
         var words = [try ProgramSearch.installed(), query.kind.rawValue, "--local"].map { Array($0.utf8) }
         var variables: [[UInt8]] = []
-        if query.kind == .exec {
+        // The order's variables may be secrets.
+        let orderFile: InheritedFile? = query.kind == .exec ? try InheritedFile(order.encoded()) : nil
+        defer { withExtendedLifetime(orderFile) {} }
+        if let orderFile {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
             if order.hasTerminal { words.append(Array("-t".utf8)) }
             if let directory = order.directory { words.append("--workdir=".utf8 + directory) }
             if let program = order.program { words.append(Array("--program=\(program)".utf8)) }
-            // Not on the command line, which every user of this host can read.
-            let file = mesh_memory_file("variables")
-            guard file >= 0, FileBytes.write(order.encoded(), to: file), fcntl(file, F_SETFD, 0) == 0 else {
-                throw CommandError("the request is too large", fix: "shorten the command")
-            }
-            variables = [Array("\(OrderedRun.orderVariable)=\(file)".utf8)]
+            variables = [Array("\(OrderedRun.orderVariable)=\(orderFile.descriptor)".utf8)]
         } else {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
         }

@@ -1,4 +1,4 @@
-// How mesh handles each key of the compose specification. The table of these drives the reader, `mesh plan` and docs/COMPOSE.md.
+// How mesh handles each key of the compose specification. The table of these drives the reader, `mesh plan` and docs/reference/compose-keys.md.
 
 package struct ComposeKey: Sendable {
     /// How a key is handled, unless its value says otherwise.

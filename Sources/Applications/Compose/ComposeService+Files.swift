@@ -8,7 +8,7 @@ extension ComposeService {
     static let noEngine = ComposeKey.Fate.refused(
         "no container engine is here that could answer",
         fix:
-            "mesh ps and mesh logs show what runs, and Caddy leads to services by their names (docs/COMPOSE.md)"
+            "mesh ps and mesh logs show what runs, and Caddy leads to services by their names (docs/guides/compose.md)"
     )
 
     private static let engineSockets = ["containerd.sock", "crio.sock"]

@@ -67,7 +67,7 @@ extension ComposeService {
         return FileNote(
             entry.line,
             ConfigurationError(
-                "mesh itself can serve \(entry.key) by HTTPS on every host (docs/SITES.md)",
+                "mesh itself can serve \(entry.key) by HTTPS on every host (docs/guides/https.md)",
                 fix: "add x-mesh: {site: \(line)}"
                     + (all.allSatisfy(\.guards.isEmpty)
                         ? "" : ", with a password such as ann:secret, or login: or from:")),

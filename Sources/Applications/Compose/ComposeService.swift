@@ -275,7 +275,7 @@ package struct ComposeService {
                 let near = SpellingSuggestion.nearest(to: entry.key, among: known.map(\.name) + ["state"])
                 throw entry.value.note(
                     "x-mesh has no key \(entry.key)",
-                    fix: near.map { "did you mean \($0)?" } ?? "use those of docs/CONFIGURATION.md")
+                    fix: near.map { "did you mean \($0)?" } ?? "use those of docs/reference/config.md")
             }
             try read(key, entry.value)
         }
@@ -343,7 +343,7 @@ package struct ComposeService {
                 ConfigurationError(
                     "\(entry.key) could be answered by mesh's own state, which several hosts share",
                     fix:
-                        "write x-mesh: {state: eventual} into the service (docs/STATE.md says what it answers)"
+                        "write x-mesh: {state: eventual} into the service (docs/guides/redis-state.md says what it answers)"
                 ),
                 file: value.source.path))
     }

@@ -35,11 +35,11 @@ extension ComposeKey {
         ComposeKey("extends", .asWritten, "", .keys([ComposeKey("service"), ComposeKey("file")])),
         ComposeKey("profiles", .asWritten, "`--profile NAME`, or `COMPOSE_PROFILES`"),
         ComposeKey(
-            "init", .asWritten, "without it the program is [process 1](IMAGES.md#process-1)",
+            "init", .asWritten, "without it the program is [process 1](../guides/images.md#process-1)",
             read: { (service, value) throws(FileNote) in try service.readInit(value) }),
         ComposeKey(
             "x-mesh", .asWritten,
-            "keys of [a workload's own file](CONFIGURATION.md), which override the values derived from the other keys",
+            "keys of [a workload's own file](config.md), which override the values derived from the other keys",
             read: { (service, value) throws(FileNote) in try service.readOwn(value) }),
         ComposeKey(
             "provider", .refused("nothing but programs is run", fix: "start it by hand, and name its address")
@@ -155,7 +155,7 @@ extension ComposeKey {
                     ].map { ComposeKey($0, .withoutEffect(.networks)) })),
         ComposeKey(
             "network_mode", .asWritten,
-            "`bridge`, `none`, and [`service:NAME`](IMAGES.md#shared-networks), or `container:NAME` within the project",
+            "`bridge`, `none`, and [`service:NAME`](../guides/compose.md#shared-networks), or `container:NAME` within the project",
             read: { (service, value) throws(FileNote) in try service.readNetworkMode(value) }),
         ComposeKey("links", read: { (service, value) throws(FileNote) in try service.readLinks(value) }),
         ComposeKey(
@@ -320,7 +320,7 @@ extension ComposeKey {
             "runtime", .asWritten, "`runc`, or `nvidia` for the GPUs of the host's CDI file",
             read: { (service, value) throws(FileNote) in try service.readRuntime(value) }),
         ComposeKey(
-            "use_api_socket", .asWritten, "[mesh's Docker API](#the-docker-api) at `/var/run/docker.sock`",
+            "use_api_socket", .asWritten, "[mesh's Docker API](docker-api.md) at `/var/run/docker.sock`",
             read: { (service, value) throws(FileNote) in try service.readAPISocket(value) }),
         ComposeKey(
             "pid", .asWritten, "a service sees its own processes alone",

@@ -14,7 +14,7 @@ extension ComposeKey {
         ComposeKey("services", .asWritten, "a workload each, with a sidecar of its own", .named(service)),
         ComposeKey(
             "networks", .asWritten,
-            "services that share one may call each other, and no others. [Several projects](IMAGES.md#shared-networks) share one "
+            "services that share one may call each other, and no others. [Several projects](../guides/compose.md#shared-networks) share one "
                 + "by `external` or `name`", .named(network)),
         ComposeKey("volumes", .asWritten, "directories that mesh keeps for the project", .named(volume)),
         ComposeKey("secrets", .asWritten, "", .named(secret)),
@@ -64,7 +64,7 @@ extension ComposeKey {
 // MARK: - For the documentation
 
 extension ComposeKey {
-    /// A row of docs/COMPOSE.md.
+    /// A row of docs/reference/compose-keys.md.
     package struct Line: Sendable {
         /// `services.*.ports`
         package let path: String

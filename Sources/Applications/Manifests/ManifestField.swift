@@ -1,4 +1,4 @@
-// How mesh handles each field of a Kubernetes manifest. The table of these drives the reader, `mesh plan` and docs/MANIFESTS.md.
+// How mesh handles each field of a Kubernetes manifest. The table of these drives the reader, `mesh plan` and docs/reference/kubernetes-keys.md.
 
 package struct ManifestField: Sendable {
     /// The content allowed below a field.
@@ -83,7 +83,7 @@ extension ManifestField {
 // MARK: - For the documentation
 
 extension ManifestField {
-    /// A row of docs/MANIFESTS.md.
+    /// A row of docs/reference/kubernetes-keys.md.
     package struct Line: Sendable {
         /// `containers.ports.hostPort`
         package let path: String

@@ -316,7 +316,7 @@ extension ManifestField {
             ManifestField("resizePolicy", .withoutEffect(.limits)),
             ManifestField(
                 "volumeDevices",
-                .refused("a program of an image gets no device of the host's", fix: "mount a volume's files")),
+                .refused("a manifest can't name a device of the host", fix: "mount a volume's files")),
         ] + all("stdin", "stdinOnce", "tty", fate: .withoutEffect(.terminals))
         + all("terminationMessagePath", "terminationMessagePolicy", fate: .withoutEffect(.notes))
 }

@@ -90,7 +90,10 @@ extension ManifestField {
 
     static let deployment =
         [
-            replicas, selector, ManifestField("strategy", .withoutEffect(.updates)),
+            replicas, selector,
+            ManifestField(
+                "strategy",
+                .otherwise("Recreate makes the workload exclusive; mesh changes any other by its own rules")),
             ManifestField("paused", .withoutEffect(.updates)),
         ] + changes
 
@@ -147,7 +150,7 @@ extension ManifestField {
     static let cronJob: [ManifestField] =
         [
             ManifestField(
-                "schedule", .asWritten, "the key `schedule` of [CONFIGURATION.md](CONFIGURATION.md)"
+                "schedule", .asWritten, "the key `schedule` of [config.md](config.md)"
             ) {
                 (pod, value) throws(FileNote) in try pod.readSchedule(value)
             },
@@ -214,7 +217,7 @@ extension ManifestField {
             "trafficDistribution", fate: .withoutEffect(.networks))
 
     static let ingress: [ManifestField] = [
-        ManifestField("rules", .asWritten, "each becomes a [site](SITES.md#ingress)"),
+        ManifestField("rules", .asWritten, "each becomes a [site](../guides/https.md#ingress)"),
         ManifestField("defaultBackend", .asWritten, "serves all other names, by plain HTTP"),
         ManifestField("ingressClassName", .withoutEffect(.notes)),
         ManifestField("tls", .asWritten, "by its Secret; without that, mesh obtains the certificate"),

@@ -304,8 +304,8 @@ extension PodReader {
             for entry in value[section]?.entries ?? []
             where entry.key.contains("/") && entry.value.text != "0" {
                 throw entry.value.note(
-                    "\(entry.key) in \(name): a program of an image gets no device of the host's",
-                    fix: "run that one as a program of the host's, by a file that begins with mesh: 1")
+                    "\(entry.key) in \(name): a manifest can't name a device of the host",
+                    fix: "run that one from a compose file, with devices:")
             }
         }
         try readLimits(value["limits"])

@@ -65,7 +65,8 @@ package enum AppliedImages {
             \.configuration.images
         )
         .compactMap { try? ImageName(parsing: $0.name) }
-        var access = RegistryAccess(paths)
+        let access = RegistryAccess(paths)
+        if !followed.isEmpty { access.suspendSweeps() }
         return Set(followed).filter { $0.digest == nil }.sorted { $0.full < $1.full }.compactMap { name in
             do { try access.keep(for: name) } catch {
                 return

@@ -125,7 +125,8 @@ package struct AppliedPrograms {
             key.form != .schema
         else {
             throw FileNote(
-                setting.line, "\(setting.key) is no key of mesh's", fix: "use those of docs/CONFIGURATION.md")
+                setting.line, "\(setting.key) is no key of mesh's",
+                fix: "use those of docs/reference/config.md")
         }
         for value in key.isList ? setting.value.split(separator: " ").map(String.init) : [setting.value] {
             do throws(ConfigurationError) {

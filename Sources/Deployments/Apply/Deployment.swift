@@ -198,7 +198,7 @@ package struct Deployment {
         where mounts.contains(where: { $0.target == target }) && !shared.contains(target) {
             notes.append(
                 "warning: \(former.workload): the new mount at \(target) hides the data that it had there; mesh rollback"
-                    + " returns to it, and mesh rm sets it aside (docs/DATA.md)")
+                    + " returns to it, and mesh rm sets it aside (docs/guides/volumes.md)")
         }
     }
 

@@ -43,7 +43,7 @@ struct InstanceAddressChoice {
             if isSeveral, workload.compose != nil {
                 notes.append(
                     "note: the instances of \(name) share one address, as under the release that began it;"
-                        + " instance-addresses: true gives each its own (docs/NETWORKING.md)")
+                        + " instance-addresses: true gives each its own (docs/guides/networking.md)")
             }
             return
         }

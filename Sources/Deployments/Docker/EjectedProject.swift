@@ -259,7 +259,7 @@ package struct EjectedProject {
             } else if geteuid() != 0, EjectedProject.hasSubordinateOwners(path) {
                 notes.append(
                     "files in \(path) belong to your subordinate ids, as rootless docker expects; "
-                        + "docs/LEAVING.md says how to convert them for an engine of root's")
+                        + "docs/guides/leave.md says how to convert them for an engine of root's")
             }
         }
     }

@@ -104,8 +104,10 @@ package struct DomainManagers {
         return "do it where it is (mesh trust show), or use mesh trust request, sign and install"
     }
 
-    package static func refuseUnlessManager(_ paths: MeshPaths) throws(CommandError) {
-        guard let managers = try DomainManagers(paths), !managers.isManager else { return }
+    @discardableResult
+    package static func refuseUnlessManager(_ paths: MeshPaths) throws(CommandError) -> DomainManagers? {
+        guard let managers = try DomainManagers(paths) else { return nil }
+        if managers.isManager { return managers }
         throw CommandError(
             "this host is no manager: a root's key of \(managers.files.bundle.trustDomain) isn't on this host",
             fix: managers.advice)

@@ -87,7 +87,7 @@ extension DomainHosts {
         let data =
             try order(of: name)?.spec?.volumes.isEmpty == false
             ? ", with its volumes as the new one left them" : ""
-        return .failed(what + data, fix: "see mesh logs \(name)")
+        return .failed(what + data, fix: "see mesh logs \(name), and mesh history \(name)")
     }
 
     /// Waits until no living host has an instance of these workloads.

@@ -128,7 +128,8 @@ extension ForecastReport.Row {
         case .losesData:
             kind = "data-lost"
             text = "its data is lost, since no other host has a copy or a backup"
-            fix = "add copies: 2, or backup:"
+            let isComing: Bool = line.group?.backups.first.map { $0.host != lost } ?? false
+            fix = isComing ? "its first backup isn't made yet" : "add copies: 2, or backup:"
         case .losesLease:
             kind = "no-majority"
             text = "is stopped, since its home then has too few voters"
@@ -144,7 +145,8 @@ extension ForecastReport.Row {
         if line.needsRegistry {
             state = .note
             text += ", if a registry has its image"
-            fix = "no other host has that for the next one's processor: mesh image pull, or import, on one"
+            fix =
+                "no host that could take it has the image yet; on one of them: mesh image pull, or mesh image import"
         }
         if line.unmet != nil { describeShortfall(view) }
     }

@@ -1,5 +1,6 @@
 // This host's files of `VolumeRecord`, from which the runner tells the other hosts.
 
+import AgentLogic
 import Glibc
 import HostSupport
 import Identity
@@ -63,11 +64,7 @@ package struct VolumeRecords {
     }
 
     private func file(_ record: VolumeRecord) -> String {
-        "\(paths.volumeRecordsDirectory)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecords.key(of: record.volumes))"
-    }
-
-    package static func key(of volumes: [String]) -> String {
-        SHA256.hash(Array(volumes.sorted().joined(separator: " ").utf8)).prefix(8).hex
+        "\(paths.volumeRecordsDirectory)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecord.key(of: record.volumes))"
     }
 }
 

@@ -30,7 +30,7 @@ package enum SecretSources {
     package static func output(of command: SecretCommand) throws(CommandError) -> [UInt8] {
         if let known = known(command) { return known }
         let (status, output) = try run(command)
-        let fix = "run it by hand, and see docs/SECRETS.md"
+        let fix = "run it by hand, and see docs/guides/secrets.md"
         let problem: String? =
             if output.count > bytesMaximum {
                 "has printed more than \(bytesMaximum) bytes"
@@ -51,7 +51,7 @@ package enum SecretSources {
         guard ProgramSearch.find(program, directory: command.directory, searchPath: search) != nil else {
             throw CommandError(
                 "\(command.subject) needs the program \(program), which isn't here",
-                fix: "install it on this machine alone (docs/SECRETS.md)", exitCode: 2)
+                fix: "install it on this machine alone (docs/guides/secrets.md)", exitCode: 2)
         }
         let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.directory] + command.words
         guard let (status, output) = ChildProcess(words).output(upTo: bytesMaximum + 1) else {

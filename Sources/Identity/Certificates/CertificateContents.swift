@@ -1,4 +1,4 @@
-// The contents of a certificate; docs/WIRE.md lists the fields.
+// The contents of a certificate; docs/internals/wire.md lists the fields.
 
 import Primitives
 

@@ -9,9 +9,13 @@ import Workloads
 struct HostBalance {
     /// Empty where this host takes no part in placing work.
     private let statuses: [HostStatus]
+    /// The hosts whose heartbeats have stopped. Their nodes' sessions take far longer to end.
+    let silent: Set<String>
 
     init(_ paths: MeshPaths) {
-        statuses = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(\.hostStatus)
+        let hosts: [ViewedHost] = (try? DomainHosts.running(paths)?.all()) ?? []
+        statuses = hosts.filter(\.isAlive).map(\.hostStatus)
+        silent = Set(hosts.filter { !$0.isAlive }.map(\.hostStatus.host))
     }
 
     func instances(on host: String) -> Int? { status(of: host)?.instanceCount }

@@ -25,12 +25,17 @@ package struct HostsReport {
                 host.name + (host.isOwn ? " (this one)" : ""),
                 host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
                 WallClock.rfc3339(Int(host.firstSeen.seconds)),
-                host.isHere ? "now" : WallClock.rfc3339(Int(host.lastSeen.seconds)),
+                seen(host),
                 host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
                 balance.text(of: host.name),
             ])
         }
         return table.text
+    }
+
+    private func seen(_ host: KnownHost) -> String {
+        guard host.isHere else { return WallClock.rfc3339(Int(host.lastSeen.seconds)) }
+        return balance.silent.contains(host.name) ? "doesn't answer" : "now"
     }
 
     package var json: JSON {

@@ -12,7 +12,7 @@ package enum Usage {
 
             usage: mesh-launch [--config FILE] [options] -- COMMAND [ARGUMENT…]
 
-            The first options stand for keys of the config file, which docs/CONFIGURATION.md explains: a single value
+            The first options stand for keys of the config file, which docs/reference/config.md explains: a single value
             overrides the file's, a list extends it. Keys that aren't here have none.
             The -- and the command may be left out where the file has a command.
 

@@ -49,6 +49,7 @@ struct AlertsShow: Command {
         }
         if let problem { return CommandOutput(text: "").failing(by: problem) }
         var lines = troubles.isEmpty ? ["There is no trouble."] : troubles.map(\.line)
+        lines += Set(troubles.map(\.kind.runbook)).sorted().map { "Runbook: \($0)" }
         if StoredAlerts.isWithoutRight(hosts) {
             lines.append("Only managers know the receivers of alerts (mesh hosts).")
         } else {

@@ -86,7 +86,7 @@ enum InstanceChecks {
                 "\(instance.workload) (\(instance.label)) address",
                 "on the datapath slirp, the programs that it calls don't see an address that leads back to it",
                 fix:
-                    "let it announce its own address, as Redis does by replica-announce-ip (docs/DATAPATHS.md)"
+                    "let it announce its own address, as Redis does by replica-announce-ip (docs/reference/datapaths.md)"
             )
         ]
     }

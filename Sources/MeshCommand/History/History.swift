@@ -11,7 +11,7 @@ struct History: Command {
             "Show the events of all hosts: starts, ends and their reasons, moves, changes, refusals.",
         discussion: """
             The oldest comes first. Every host has the history of the whole domain, also that of a host that is lost. The \
-            last output of programs on other hosts are shown on managers alone.
+            last output of programs on other hosts is shown on managers alone.
 
             Exit codes: 0 shown; 1 nothing has had that name, or the history can't be read.
             """)

@@ -91,7 +91,8 @@ struct HostRemoval {
             }
             if let alive = waits.first(where: \.host.isHere)?.host ?? (host.isHere ? host : nil) {
                 throw CommandError(
-                    "\(alive.name) answers, so nothing is taken over", fix: "remove hosts on a manager")
+                    "\(alive.name) answers, so nothing is taken over",
+                    fix: "remove hosts on a manager; if it has only just died, repeat this in a minute")
             }
             return true
         }

@@ -160,7 +160,15 @@ struct HostsPromote: Command {
     func answer() throws -> CommandOutput {
         let name = name.lowercased()
         let paths = options.directories.paths
-        try DomainManagers.refuseUnlessManager(paths)
+        let managers: DomainManagers? = try DomainManagers.refuseUnlessManager(paths)
+        // The issuer knows only the hosts that this manager has let in.
+        if let names = managers?.hosts.first(where: { $0.name == name })?.names, !names.isEmpty,
+            !names.contains(.everything)
+        {
+            throw CommandError(
+                "the host \(name) wasn't invited to run everything, and so can't be a manager",
+                fix: "invite another one, or that one again: mesh invite --managers")
+        }
         try IssuerLink.ask(.promote(host: name), paths)
         try DomainManagers.spread(paths)
         let isDone =

@@ -16,7 +16,8 @@ struct ImagePull: Command {
     @Option(help: "Log in as this user, with the password from the terminal or standard input.") var login:
         String?
     @Option(
-        name: .customLong("patience"), help: "The timeout, in seconds, for a registry that sends nothing.")
+        name: .customLong("patience"),
+        help: ArgumentHelp("The timeout for a registry that sends nothing.", valueName: "seconds"))
     var timeout = 60
     @OptionGroup var options: ReportOptions
 
@@ -34,7 +35,7 @@ struct ImagePull: Command {
             source.timeout = timeout
             do throws(CommandError) {
                 let image = try store.bringFromAnywhere(source, as: name, login: login)
-                var access = RegistryAccess(store.paths)
+                let access = RegistryAccess(store.paths)
                 if let login, access.isFollowed(name) { try access.keep(login, for: name) }
                 outcomes.add(image, "is here, \(Amount.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.fail(name.full, error) }

@@ -130,7 +130,7 @@ private struct UpdateRound {
             newest[image] = result
             _ = try result.get()
             // A person's login has just worked.
-            var access = RegistryAccess(paths)
+            let access = RegistryAccess(paths)
             if !isOnce, access.isFollowed(image) { try access.keep(for: image) }
         }
     }

@@ -100,7 +100,7 @@ enum OrderChange {
             if self == .remove {
                 GrantedFiles.removeSecrets(of: specs, in: hosts.runner.paths)
                 ProjectStore(hosts.runner.paths).sweep(after: specs)
-                RegistryAccess(hosts.runner.paths).sweep()
+                RegistryAccess(hosts.runner.paths).sweep(after: specs)
             }
             for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
             return

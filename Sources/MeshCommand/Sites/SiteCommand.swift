@@ -59,7 +59,7 @@ struct SiteList: Command {
         if json { return CommandOutput(text: "\(JSON.object(["sites": .list(members)]))\n") }
         return CommandOutput(
             text: rows.isEmpty
-                ? "no workload that this host may run has a site; see docs/SITES.md\n" : table.text)
+                ? "no workload that this host may run has a site; see docs/guides/https.md\n" : table.text)
     }
 }
 

@@ -143,6 +143,6 @@ struct VolumeRestore: Command {
                 "\(file) can't be restored: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "name a file of mesh volume backup")
         }
-        try volume.replace(by: whole, paths)
+        try volume.restore(by: whole, paths)
     }
 }

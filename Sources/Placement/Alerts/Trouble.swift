@@ -12,6 +12,20 @@ package struct Trouble: Hashable, Sendable {
         case waiting, takeover, update, site
 
         package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
+
+        /// The page of the manual that says what to do.
+        package var runbook: String {
+            switch self {
+            case .hostLost: "docs/runbook/host-lost.md"
+            case .unhealthy, .restarting, .failed, .waiting: "docs/runbook/service-down.md"
+            case .disk: "docs/runbook/disk-full.md"
+            case .memory: "docs/runbook/out-of-memory.md"
+            case .backup, .copy, .takeover: "docs/runbook/data-unprotected.md"
+            case .setAside: "docs/runbook/set-aside.md"
+            case .update: "docs/runbook/failed-deploy.md"
+            case .certificate, .site: "docs/runbook/certificates.md"
+            }
+        }
     }
 
     package let kind: Kind

@@ -49,11 +49,15 @@ struct DomainWatch {
         var view = AlertLedger.View(host: placing.host)
         view.living[placing.host] = placing.placer.hostStatus.begun
         var (isComplete, silent) = (true, [String: (time: MonotonicTime, run: UInt64)]())
-        for hostStatus in placing.placer.others.sorted(by: { $0.host < $1.host }) {
+        // The placer and the statuses are large, and each use in the loop or the sort would copy them.
+        let placer: HostPlacer = placing.placer
+        let others: [HostStatus] = placer.others
+        for (_, index) in zip(others.map(\.host), others.indices).sorted(by: <) {
+            let hostStatus: HostStatus = others[index]
             let host = hostStatus.host
             let isHeard = placing.reports.beating.contains(hostStatus.host)
             isComplete = isComplete && isHeard
-            if isHeard, placing.placer.isAlive(host, at: now) {
+            if isHeard, placer.isAlive(host, at: now) {
                 view.living[host] = hostStatus.begun
                 view.troubles += placing.reports.heard[host]?.troubles ?? troubles(of: hostStatus, at: now)
                 continue

@@ -14,10 +14,10 @@ struct WatchedState: Equatable {
         let orders: [String: [UInt8]]
         let formerOrders: [String: [UInt8]]
         let works: [WorkloadName: PlacedList.Work]
-        let hosts: [HostStatus]
+        let ownStatus: HostStatus
+        let others: [HostPlacer.HostMark]
         let storedStatuses: [String: HostStatus]?
         let earlierHosts: EarlierHosts
-        let livingHosts: [String]
         let isHeard: Bool
         let awaitsKeys: Bool
 
@@ -25,10 +25,10 @@ struct WatchedState: Equatable {
             orders = placing.orders.mapValues(\.bytes)
             formerOrders = placing.formerOrders
             works = placing.works
-            hosts = placing.placer.allHosts
+            ownStatus = placing.placer.hostStatus
+            others = placing.placer.marks(at: now)
             storedStatuses = placing.store?.statuses
             earlierHosts = placing.facts.earlier
-            livingHosts = hosts.map(\.host).filter { placing.placer.isAlive($0, at: now) }
             isHeard = placing.isHeard(at: now)
             awaitsKeys = placing.awaitsKeys(at: now)
         }

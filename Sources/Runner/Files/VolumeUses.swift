@@ -90,7 +90,7 @@ struct VolumeUses {
         return (try? FileBytes.replace(paths.machineFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
 
-    /// A value that changes when a volume has come or gone, or was filled again.
+    /// The directories that change when a volume comes or goes, or is filled again.
     static func watchedPaths(_ paths: MeshPaths) -> [String] {
         let directory = paths.volumesDirectory
         return FileBytes.names(in: directory).map { "\(directory)/\($0)" } + [

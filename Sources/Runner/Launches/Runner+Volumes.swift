@@ -88,6 +88,13 @@ extension Runner {
 
     var isExamining: Bool { admissions.values.contains { $0.running != nil } }
 
+    /// The workloads whose volumes are being recorded as their programs have left them.
+    var recordedWorkloads: Set<WorkloadName> {
+        Set(
+            admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }
+                .keys)
+    }
+
     private func examination(of entry: InstanceSupervisor.Kept) -> VolumeExamination? {
         guard !entry.spec.volumes.isEmpty else { return nil }
         var request = VolumeExamination(entry.spec)

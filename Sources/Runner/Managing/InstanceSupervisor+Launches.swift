@@ -12,8 +12,13 @@ extension InstanceSupervisor {
         var next: MonotonicTime?
     }
 
-    /// - Parameter reloading: slots whose sidecars have yet to confirm a new config.
-    func launches(in scope: OrderScope, reloading: Set<Slot> = [], at now: MonotonicTime) -> Launches {
+    /// - Parameters:
+    ///   - reloading: slots whose sidecars have yet to confirm a new config.
+    ///   - recording: workloads whose volumes are still being examined.
+    func launches(
+        in scope: OrderScope, reloading: Set<Slot> = [], recording: Set<WorkloadName> = [],
+        at now: MonotonicTime
+    ) -> Launches {
         var launches = Launches()
         // A change is over once the predecessor has ended.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
@@ -27,6 +32,9 @@ extension InstanceSupervisor {
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
             case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
+            // Files that a person removes right after `mesh stop` mustn't count as removed by the program.
+            case .idle where !entry.isWanted && recording.contains(entry.slot.workload):
+                launch.standing = .ending
             // A stopped instance is kept for display, and for its changes to its image's files.
             case .idle where !entry.isWanted: continue
             case .idle(let due): describe(idle: entry, startsAgain: due != nil, &launch)

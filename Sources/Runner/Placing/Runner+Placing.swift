@@ -58,7 +58,8 @@ extension Runner {
             for name in changed { placing.noteVolumes(of: name, supervisor) }
         }
         carryOut(supervisor.endPredecessors(at: now))
-        let launches = supervisor.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
+        let launches = supervisor.launches(
+            in: placing.scope, reloading: Set(reloads.keys), recording: recordedWorkloads, at: now)
         let orders = placing.decide(launches, supervisor, volumeUses, at: now)
         for order in orders {
             switch order {

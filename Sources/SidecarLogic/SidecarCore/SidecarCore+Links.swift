@@ -237,7 +237,7 @@ extension SidecarCore {
         links[id]?.peer?.statedAt = now.monotonic
         agree(on: head, statedAt: now.monotonic, on: id)
         policyOffered(head, by: .link(id))
-        decideReplicas()
+        decideReplicas(afterHeadOn: id)
         if let name = links[id]?.peer?.workload { settle(name) }
     }
 

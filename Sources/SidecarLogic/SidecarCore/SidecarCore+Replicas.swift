@@ -193,6 +193,16 @@ extension SidecarCore {
         tellReplicas()
     }
 
+    /// A head that renews a lease changes nothing for the other sessions. Each session brings one every few seconds, so deciding
+    /// all of them would cost a large domain the square of its size on each host.
+    mutating func decideReplicas(afterHeadOn id: LinkID) {
+        guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
+            authorizer.mayReplicate(peer, at: now).isAllowed
+        else { return decideReplicas() }
+        permit.confirm()
+        decideChannels()
+    }
+
     /// The shell has a state from here on, which hears of all reachable replicas.
     mutating func stateBegan() {
         hasStateBegun = true

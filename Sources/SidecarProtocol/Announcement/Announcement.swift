@@ -1,4 +1,4 @@
-// A sidecar's signed description of itself on a topic; docs/WIRE.md lists the fields.
+// A sidecar's signed description of itself on a topic; docs/internals/wire.md lists the fields.
 //
 // Theory of operation
 //

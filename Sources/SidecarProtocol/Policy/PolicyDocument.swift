@@ -1,4 +1,4 @@
-// The signed policy of a trust domain: what it says. Its form on the wire is in docs/WIRE.md.
+// The signed policy of a trust domain: what it says. Its form on the wire is in docs/internals/wire.md.
 //
 // Theory of operation
 //

@@ -13,6 +13,9 @@ struct SessionClocks {
     /// The ping that waits for its answer.
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
+    /// Whether a HEAD was sent since a ping was last due.
+    var hasSentHead = false
+    private var sparedPings = 0
     private(set) var roundTrip: MonotonicTime.Duration?
     /// The shortest round trip under these keys and the former ones: the path's time when nothing waits in its queues.
     private(set) var shortestRoundTrip: MonotonicTime.Duration?
@@ -48,9 +51,21 @@ struct SessionClocks {
 
     mutating func nextPing(at now: MonotonicTime) -> UInt64 {
         pingDue = now + Limits.pingDuration
+        (hasSentHead, sparedPings) = (false, 0)
         pingCount &+= 1
         if pinged == nil { pinged = (pingCount, now) }
         return pingCount
+    }
+
+    /// HEADs show both ends that an idle session lives, so only each fourth ping is sent, for the round trip.
+    mutating func sparesPing(at now: MonotonicTime) -> Bool {
+        guard hasSentHead, pinged == nil, now - lastHeard < Limits.pingDuration, sparedPings < 3 else {
+            return false
+        }
+        pingDue = now + Limits.pingDuration
+        hasSentHead = false
+        sparedPings += 1
+        return true
     }
 
     /// A round trip in this range may be mostly a wait for a processor, while one of the two programs starts.
@@ -104,7 +119,9 @@ extension Session {
             phase = .failed
             throw .silence
         }
-        if let due = clocks.pingDue, due <= time { appendPing(at: time) }
+        if let due = clocks.pingDue, due <= time, !(streams.isEmpty && clocks.sparesPing(at: time)) {
+            appendPing(at: time)
+        }
         if let due = clocks.rekeyDue, due <= time { beginRekey(at: time) }
         if isKeyWorn { beginRekey(at: time) }
     }

@@ -64,7 +64,10 @@ extension Session {
         case .socket(let stream), .account(let stream, _):
             guard streams[stream.number] != nil else { return }
             frame.encode(into: &pending)
-        case .open, .calls, .ask, .verdicts, .head, .policy, .bundle, .borrows, .instance, .goodbye, .state:
+        case .head:
+            clocks.hasSentHead = true
+            frame.encode(into: &pending)
+        case .open, .calls, .ask, .verdicts, .policy, .bundle, .borrows, .instance, .goodbye, .state:
             frame.encode(into: &pending)
         }
     }

@@ -181,7 +181,7 @@ package struct CertificateOrder {
         case ("", false) where line.contains("unrecognized DNS provider"):
             return CommandError(
                 "this lego has no provider \(site.dns); Debian builds it without many of those that lego dnshelp lists",
-                fix: "install lego from its makers, and name it by MESH_LEGO (docs/SITES.md)")
+                fix: "install lego from its makers, and name it by MESH_LEGO (docs/guides/https.md)")
         case ("", _):
             return CommandError(
                 "lego failed" + detail,

@@ -6,7 +6,7 @@
 //   this order: no core file and no tracer of the same user; no capability but those named; no new
 //   privileges by an exec; and at last the list of system calls, without which what follows can't be
 //   undone. A call that isn't on the list fails with EPERM, and the kernel logs it. One that no honest code
-//   of ours makes, and an attacker needs (`docs/CONFINEMENT.md`), ends the process.
+//   of ours makes, and an attacker needs (`docs/reference/system-calls.md`), ends the process.
 //
 //   What a kernel doesn't have is left out and reported, never silently: mesh runs, less well confined.
 

@@ -1,4 +1,4 @@
-// A system call that a process may make, and why. Each table of them stands beside the code that needs them; docs/CONFINEMENT.md
+// A system call that a process may make, and why. Each table of them stands beside the code that needs them; docs/reference/system-calls.md
 // lists them all, and a test keeps it so.
 //
 // A call that is missing fails with EPERM, and the kernel logs it: `dmesg` says `type=1326 … syscall=N`, and

@@ -36,6 +36,14 @@ extension ManagedVolume {
         }
     }
 
+    /// Replaces the content by a backup's. The volume's repository stays on record, so that its loss is still noticed.
+    package func restore(by source: String, _ paths: MeshPaths) throws {
+        let records = VolumeRecords(paths: paths)
+        let backups: VolumeRecord.Backups = records.record(of: title)?.backups.forNextHome ?? .init()
+        try replace(by: source, paths)
+        if backups.hasRepository { try records.update(title) { $0.backups = backups } }
+    }
+
     func move(_ source: String, to location: String, _ paths: MeshPaths) throws {
         let home = FilePath.directory(of: directory)
         try PrivateDirectory.make(home, in: paths)

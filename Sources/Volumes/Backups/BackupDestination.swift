@@ -53,7 +53,7 @@ struct BackupDestination {
                 let key =
                     BackupKey.held(other, of: user.volumes[0], paths)
                     ?? (try? BackupKey.needed(for: user, paths))
-                if let key, key.id != BackupKey.id(of: settings) { keys[key.id] = key }
+                if let key, key.id != settings.usedKeyID { keys[key.id] = key }
             }
         }
         return Array(keys.values)
@@ -78,7 +78,9 @@ struct BackupDestination {
                 + " works; or begin again: \(newRepository)")
     }
 
-    private var newRepository: String { "mesh volume backup --new-repository \(group.volumes[0])" }
+    private var newRepository: String {
+        "mesh volume backup --new-repository \(group.dataVolumes.first ?? group.volumes[0])"
+    }
 
     private var wayOut: String {
         "mount or restore the former one, change to:, or begin again: \(newRepository)"

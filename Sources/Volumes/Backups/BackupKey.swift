@@ -17,11 +17,7 @@ import Workloads
 package struct BackupKey {
     let text: String
 
-    var id: String { BLAKE2b.hash(Array("mesh backup key \(text)".utf8)).prefix(12).hex }
-
-    static func id(of settings: BackupSettings) -> String {
-        settings.password.isEmpty ? settings.keyID : BackupKey(text: settings.password).id
-    }
+    var id: String { BackupSettings.id(ofKey: text) }
 
     // MARK: This host's files
 

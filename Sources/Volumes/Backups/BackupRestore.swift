@@ -58,7 +58,7 @@ package enum BackupRestore {
             try typed.keep(for: volumes.map(\.title), paths)
             try continueWith(typed, at: repository, of: volume, paths)
         }
-        for volume in volumes { try volume.replace(by: "\(tree)/\(volume.name)", paths) }
+        for volume in volumes { try volume.restore(by: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallClock.now() - backup.seconds))
     }
 

@@ -6,6 +6,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import Placement
 import Primitives
 import SystemIO
 import Workloads
@@ -36,12 +37,12 @@ package struct HeldRepository {
         // An outline has no hash of a password.
         let owner = group.members.first { $0.spec.placement.data.backup != nil }
         let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
-        guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == BackupKey.id(of: settings) else {
+        guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == settings.usedKeyID else {
             throw CommandError("its backups of \(volume) have another key", fix: "check RESTIC_PASSWORD")
         }
         let directory = directory(of: group.volumes[0], keyID: keyID, paths)
         let repository = HeldRepository(
-            directory: directory, draft: "\(directory)/.coming-\(VolumeRecords.key(of: group.volumes))",
+            directory: directory, draft: "\(directory)/.coming-\(VolumeRecord.key(of: group.volumes))",
             paths: paths)
         try link.send(.done)
         while let head = try? link.receive(atMost: 2 * RepositoryRequest.headBytesMaximum) {

@@ -169,9 +169,9 @@ extension Restic {
         guard let list = try? command.run(["key", "list", "--json", "--no-lock"]),
             JSON(parsing: list)?.list.contains(where: { $0["userName"].text == user }) == false
         else { return false }
-        try scratch.make()
-        try FileContent.write(Array(own.key.text.utf8), to: scratch.directory + "/key")
-        try runBesideOthers(["key", "add", "--user", user, "--new-password-file", scratch.directory + "/key"])
+        let file = try InheritedFile(Array(own.key.text.utf8))
+        defer { withExtendedLifetime(file) {} }
+        try runBesideOthers(["key", "add", "--user", user, "--new-password-file", file.path])
         return true
     }
 }

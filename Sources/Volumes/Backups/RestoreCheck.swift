@@ -10,6 +10,7 @@ import HostClient
 import HostSupport
 import Identity
 import Images
+import Placement
 import Primitives
 import SystemIO
 import Workloads
@@ -23,7 +24,7 @@ struct RestoreCheck {
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [RestoreCheck] {
         guard group.backups.first?.startsOnTrial == true,
             let name = try? WorkloadName(
-                namespace: "mesh", name: "trial-" + VolumeRecords.key(of: group.volumes))
+                namespace: "mesh", name: "trial-" + VolumeRecord.key(of: group.volumes))
         else { return [] }
         return group.members.map(\.spec).filter {
             !checks(of: $0).isEmpty && $0.needs.isEmpty && !$0.schedule.isSet

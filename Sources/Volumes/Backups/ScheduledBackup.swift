@@ -25,7 +25,11 @@ package struct ScheduledBackup {
         volumes = group.volumes.filter {
             FileStatus(ManagedVolume($0, in: paths).directory, followsLink: false) != nil
         }
-        guard !volumes.isEmpty, let settings = group.backups.first else { return nil }
+        // The files that mesh writes itself are there a moment before the data.
+        let awaited: [String] = group.dataVolumes.isEmpty ? volumes : group.dataVolumes
+        guard awaited.contains(where: volumes.contains), let settings = group.backups.first else {
+            return nil
+        }
         self.group = group
         self.settings = settings
         self.paths = paths
@@ -39,6 +43,7 @@ package struct ScheduledBackup {
     package var name: String {
         var hasher = Hasher()
         hasher.combine(group.backups)
+        hasher.combine(volumes)
         hasher.combine(BackupKey.held(settings, of: volumes[0], paths) != nil)
         if let host = settings.host, let hosts = DomainHosts.ofVolumes(paths) {
             hasher.combine(try? HostDuty.isAlive(host, hosts))
@@ -49,8 +54,15 @@ package struct ScheduledBackup {
     /// A repository of an earlier release is opened at once, which repairs it and records its id.
     package var isDue: Bool { isOwed || state.repository.isEmpty }
 
+    /// The volumes that have no backup on record.
+    private var newVolumes: [String] {
+        let lacking: [String] = group.volumesWithoutBackup(VolumeRecords(paths: paths).record(of:))
+        return lacking.filter(volumes.contains) + (state.time == 0 ? [volumes[0]] : [])
+    }
+
     private var isOwed: Bool {
-        BackupRules.isOwed(group.backups, after: state, at: KeyFiles.now()) { moment in
+        guard newVolumes.isEmpty else { return true }
+        return BackupRules.isOwed(group.backups, after: state, at: KeyFiles.now()) { moment in
             var time = time_t(moment)
             var parts = tm()
             localtime_r(&time, &parts)
@@ -98,14 +110,15 @@ package struct ScheduledBackup {
     private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
         for volume in volumes { try ManagedVolume(volume, in: paths).refuseBrokenLink() }
         // A service that was applied again after a loss must not bury the backup that is about to be restored.
-        if !isForced, state.time == 0, let found = try restic.backups().last(of: volumes[0]) {
+        let new: [String] = isForced ? [] : newVolumes
+        if !new.isEmpty, let found = try new.compactMap(restic.backups().last(of:)).first {
             try note {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
             }
             return false
         }
         // A database that is still setting itself up wouldn't start from it.
-        if !isForced, state.time == 0 { RestoreCheck.awaitOriginals(of: group, paths) }
+        if !new.isEmpty { RestoreCheck.awaitOriginals(of: group, paths) }
         try VolumeExaminer(group, paths).verify(group)
         let lineages: [String: Lineage] = LineageRecords(paths: paths).lineages(of: volumes)
         for member in group.members { try runBefore(of: member.spec) }
@@ -156,18 +169,4 @@ package struct ScheduledBackup {
             }
         }
     }
-}
-
-extension VolumeRecord.Backups {
-    /// Backups at another destination, or under another key, don't count.
-    func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
-        var fresh = VolumeRecord.Backups()
-        fresh.location = VolumeRecords.key(of: [settings.repository, BackupKey.id(of: settings)])
-        return location == fresh.location ? self : fresh
-    }
-}
-
-extension VolumeGroup {
-    /// The settings of all members that ask for backups. The first names the destination and the key for the volumes of all.
-    package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 }

@@ -3,10 +3,12 @@
 // All of it belongs to mesh's user and has no names, links or modes of the volume's, so that a host can keep another host's
 // snapshot without trusting it. It lies beside the volumes, and becomes one by hard links (`SnapshotUnpacking`).
 
+import AgentLogic
 import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import Placement
 import Primitives
 import SystemIO
 import Workloads
@@ -46,7 +48,7 @@ package final class SnapshotStore {
 
     package static func directory(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) -> String {
         let above = purpose == .live ? paths.runtime : paths.snapshotsDirectory
-        return "\(above)/\(purpose.rawValue)-\(VolumeRecords.key(of: volumes))"
+        return "\(above)/\(purpose.rawValue)-\(VolumeRecord.key(of: volumes))"
     }
 
     static func file(_ node: UInt64, in directory: String) -> String { "\(directory)/files/\(node)" }

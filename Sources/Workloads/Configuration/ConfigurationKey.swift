@@ -4,7 +4,7 @@
 //
 //   `ConfigurationKey.all` is the one list of keys. From a key's row come: the reading of its value in the config
 //   file and of its flag, what `--print-config` and `--help` say of it, its place in the shells' completion,
-//   what a reload does with it, and its line in docs/CONFIGURATION.md. A new key is a row there, and a property of
+//   what a reload does with it, and its line in docs/reference/config.md. A new key is a row there, and a property of
 //   `WorkloadConfiguration` with its place in the canonical form.
 //
 //   The core knows no YAML. A row reads texts, and gives values that the shell spells as YAML.
@@ -80,7 +80,7 @@ package struct ConfigurationKey: Sendable {
     package let flag: Flag?
     /// A value as the file holds it; of a list: one entry.
     package let example: String
-    /// For docs/CONFIGURATION.md.
+    /// For docs/reference/config.md.
     package let explanation: String
 
     /// Reads a text into the configuration: its one value, or one more entry of its list.

@@ -95,7 +95,7 @@ extension ConfigurationKey {
             }),
         .decision(
             "init", \.hasInit, .atNextStart,
-            "Whether an image's program runs below an init that reaps orphans, and not as [process 1](IMAGES.md#process-1)."
+            "Whether an image's program runs below an init that reaps orphans, and not as [process 1](../guides/images.md#process-1)."
         ),
     ]
 
@@ -116,8 +116,8 @@ extension ConfigurationKey {
         .decision(
             "instance-addresses", \.hasInstanceAddresses, .ofKeeping,
             """
-            Whether each of several instances has [an address and a name of its own](NETWORKING.md#instances). Services of \
-            compose files and manifests have them, unless release 0.2.0 began them.
+            Whether each of several instances has [an address and a name of its own](../guides/networking.md#instances). Services of \
+            compose files and manifests have them.
             """),
     ]
 

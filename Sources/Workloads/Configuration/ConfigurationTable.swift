@@ -178,7 +178,7 @@ extension ConfigurationKey {
             example: "slirp",
             """
             How the program's connections reach the sidecar: `veth`, by the kernel; `slirp`, by a user-space TCP/IP stack, where \
-            the kernel permits no more. `auto` takes the first that works. [DATAPATHS.md](DATAPATHS.md) lists the differences.
+            the kernel permits no more. `auto` takes the first that works. [datapaths.md](datapaths.md) lists the differences.
             """,
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.datapath(text) }),

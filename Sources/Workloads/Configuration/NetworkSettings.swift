@@ -46,8 +46,8 @@ extension ConfigurationKey {
             example: "172.30.0.0/15",
             """
             The range in which the program sees itself and its peers. With `auto` a new workload gets a private range that \
-            no network of the host and no line of `egress` covers, `10.198.0.0/15` as a rule, and keeps it. A workload of an \
-            earlier release keeps `198.18.0.0/15`, until `private` moves it.
+            no network of the host and no line of `egress` covers, `10.198.0.0/15` as a rule, and keeps it. `private` moves \
+            a workload that has `198.18.0.0/15` into such a range.
             """, value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try NetworkSettings.Addresses(parsing: text) }),
         .single(

@@ -129,7 +129,7 @@ package struct NodeConfigurationKey: Sendable {
     package let field: any WritableKeyPath<NodeConfiguration, [String]> & Sendable
     /// A single entry of the list.
     package let example: String
-    /// For docs/CONFIGURATION.md.
+    /// For docs/reference/config.md.
     package let explanation: String
     /// Returns a text as it is kept, or says what is wrong with it.
     package let read: @Sendable (String) throws(ConfigurationError) -> String
@@ -163,7 +163,7 @@ package struct NodeConfigurationKey: Sendable {
                 it is, so that they know each other when a seed ends. `lan` announces this host on the local network by multicast, so that \
                 they find each other when addresses have changed. `mesh invite` and `mesh join` write these two. `internet` also leaves \
                 this host's address in BitTorrent's public DHT, and looks for the others there: see \
-                [HOSTS.md](HOSTS.md#over-the-internet).
+                [hosts.md](../guides/hosts.md#over-the-internet).
                 """,
             read: { (text) throws(ConfigurationError) in
                 let way: NodeConfiguration.Discovery = try ConfigurationGrammar.word(

@@ -6,7 +6,7 @@
 //               /names/N      a StoredImage, by the hash of its name
 //               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one;
 //                             or this host's image of the same version, if that has another digest (`ImageOrigin`)
-//               /access       the logins and the proxy for `update:`
+//               /access       the logins and the proxy for `update:`; see `RegistryAccess`
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       what is only just being brought here
 //               /changes      what workloads have changed, see `ImageChanges` and `OrphanedChanges`
@@ -29,6 +29,7 @@ extension MeshPaths {
     package var pinnedImagesDirectory: String { imagesDirectory + "/pinned" }
     package var imageUpdatesDirectory: String { imagesDirectory + "/updates" }
     package var registryAccessFile: String { imagesDirectory + "/access" }
+    package var registryAccessLockFile: String { registryAccessFile + ".lock" }
     package var comingImagesDirectory: String { imagesDirectory + "/coming" }
     package var imageChangesDirectory: String { imagesDirectory + "/changes" }
 

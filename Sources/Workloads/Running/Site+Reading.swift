@@ -200,7 +200,7 @@ extension Site {
             guard case .acme = issuer(of: name) else { continue }
             return ConfigurationError(
                 "an authority gives a certificate for \(name) only by DNS",
-                fix: "add dns: PROVIDER (docs/SITES.md)")
+                fix: "add dns: PROVIDER (docs/guides/https.md)")
         }
         return nil
     }

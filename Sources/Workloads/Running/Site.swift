@@ -163,7 +163,7 @@ extension ConfigurationKey {
         """
         Names by which browsers reach the program on every host, by HTTPS with certificates that mesh obtains and renews: \
         `app.example.com`, `example.com/api`, or `{name: [example.com, www.example.com], port: 8080}`. \
-        [SITES.md](SITES.md) has the keys for certificates and access.
+        [https.md](../guides/https.md) has the keys for certificates and access.
         """,
         none: "none", value: { $0.value },
         read: { (text, _) throws(ConfigurationError) in try Site(parsing: text) })

@@ -1,4 +1,4 @@
-"""A client of mesh/1 that was written from docs/WIRE.md alone: it fetches a page from a workload.
+"""A client of mesh/1 that was written from docs/internals/wire.md alone: it fetches a page from a workload.
 
     client.py RUNTIME NAMESPACE/NAME PORT PATH [--as NAME] [--ciphers 0] [--mlkem]
 

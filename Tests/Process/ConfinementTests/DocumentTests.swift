@@ -5,13 +5,15 @@ import Sidecar
 import SystemIO
 import Testing
 
-/// docs/CONFINEMENT.md lists what each process may call, from the tables that its filter is made of.
+/// docs/reference/system-calls.md lists what each process may call, from the tables that its filter is made of.
 ///
 /// `MESH_WRITE_TABLES=1` writes the lists again instead of comparing them.
 @Suite("The list of system calls")
 struct DocumentTests {
-    private static let file = URL(filePath: #filePath).appending(path: "../../../../docs/CONFINEMENT.md")
-        .standardized
+    private static let file = URL(filePath: #filePath).appending(
+        path: "../../../../docs/reference/system-calls.md"
+    )
+    .standardized
 
     static let roles: [(name: String, calls: [SystemCall])] = [
         ("sidecar", Confinement.sidecarCalls), ("node", Confinement.nodeCalls),

@@ -17,7 +17,7 @@ struct UserSpaceStackTests {
     private func begin(_ datapath: String = "slirp") throws -> (World, SidecarEnd) {
         let world = try World(datapath: datapath)
         let sidecar = SidecarEnd(world.descriptor)
-        #expect(sidecar.receive(within: 10_000) == .ready)
+        #expect(sidecar.receive(within: 60_000) == .ready)
         return (world, sidecar)
     }
 

@@ -43,6 +43,33 @@ import Workloads
         }
     }
 
+    @Test("a backup counts only at the file's present place, and under its key")
+    func backups() {
+        var made = BackupSettings()
+        (made.repository, made.password) = ("/mnt/backups", "one")
+        var record = VolumeRecord(volumes: ["shop/data"], epoch: 1)
+        record.backups = record.backups.counting(for: made)
+        record.backups.time = 970
+        func outcomes(_ change: (inout BackupSettings) -> Void) -> [LossForecast.Outcome] {
+            var spec = WorkloadSpec(workload: name(0), configuration: [], source: "", directory: "/")
+            (spec.volumes, spec.placement.home, spec.placement.data.backup) = (record.volumes, "a", made)
+            change(&spec.placement.data.backup!)
+            var statuses = ["a", "b"].map { HostStatus(host: $0, begun: 1) }
+            statuses[0].volumes.formUnion(spec.volumes)
+            statuses[0].details.volumeRecords = [record]
+            let hosts = statuses.map { ViewedHost(hostStatus: $0, isAlive: true) }
+            let group = VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])
+            let view = VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 1_000)
+            return LossForecast(losing: statuses[0], [group], view).lines.map(\.outcome)
+        }
+        #expect(outcomes { $0.keep = 3 } == [.waitsForBackup(age: 30, place: "/mnt/backups")])
+        #expect(outcomes { $0.repository = "/mnt/other" } == [.losesData])
+        #expect(outcomes { $0.password = "two" } == [.losesData])
+        // A host that may not run the service sees neither the password nor the location.
+        record.backups.location = "the reason is sealed"
+        #expect(outcomes { $0.password = "" } == [.waitsForBackup(age: 30, place: "/mnt/backups")])
+    }
+
     @Test("20 hosts with 500 workloads, half of them with a copy")
     func large() {
         var statuses = (0..<20).map { HostStatus(host: "h\($0)", begun: 1) }

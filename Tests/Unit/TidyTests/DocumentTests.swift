@@ -7,16 +7,18 @@ struct DocumentTests {
         "what a newcomer looks for is there",
         arguments: [
             "README.md", "LICENSE", "SECURITY.md", "CHANGELOG.md", "Makefile", ".ci/run",
-            "docs/ARCHITECTURE.md", "docs/DEPENDENCIES.md",
+            "docs/internals/architecture.md", "docs/internals/dependencies.md",
         ])
     func exists(path: String) {
         #expect(SourceTree.text(of: path)?.isEmpty == false, "\(path) is missing or empty")
     }
 
-    @Test("every package that is built upon has its reasons in docs/DEPENDENCIES.md, with its version")
+    @Test(
+        "every package that is built upon has its reasons in docs/internals/dependencies.md, with its version"
+    )
     func dependenciesAreExplained() throws {
         let manifest = try #require(SourceTree.text(of: "Package.swift"))
-        let reasons = try #require(SourceTree.text(of: "docs/DEPENDENCIES.md"))
+        let reasons = try #require(SourceTree.text(of: "docs/internals/dependencies.md"))
         let packages = manifest.matches(of: /url: "[^"]*\/([^"\/]+)", exact: "([^"]+)"/)
         #expect(packages.count == manifest.ranges(of: ".package(url:").count, "pin every package exactly")
         for package in packages {
@@ -30,19 +32,13 @@ struct DocumentTests {
         }
     }
 
-    @Test("every document is linked from the README or the architecture")
+    @Test("the manual's index links every page, and the README links the index")
     func documentsAreLinked() throws {
-        let readme = try #require(SourceTree.text(of: "README.md"))
-        let architecture = try #require(SourceTree.text(of: "docs/ARCHITECTURE.md"))
+        let index = try #require(SourceTree.text(of: "docs/README.md"))
+        #expect(try #require(SourceTree.text(of: "README.md")).contains("](docs/README.md"))
         for file in SourceTree.files where file.path.hasPrefix("docs/") && file.path.hasSuffix(".md") {
-            let name = String(file.path.dropFirst("docs/".count))
-            guard name != "ARCHITECTURE.md" else {
-                #expect(readme.contains("](docs/ARCHITECTURE.md"))
-                continue
-            }
-            #expect(
-                readme.contains("](\(file.path)") || architecture.contains("](\(name)"),
-                "\(file.path) is linked from nowhere")
+            let name = file.path.dropFirst("docs/".count)
+            #expect(name == "README.md" || index.contains("](\(name)"), "the index lacks \(file.path)")
         }
     }
 
@@ -65,8 +61,10 @@ struct DocumentTests {
         let pages = SourceTree.files.filter { $0.path.hasSuffix(".md") }
         for file in pages {
             let text = file.lines.filter { $0.utf8.dropFirst().contains(UInt8(ascii: "#")) }.joined()
-            for link in text.matches(of: /\]\((?:[.a-z]+\/)*([A-Z0-9-]+\.md)?#([^)]+)\)/) {
-                let page = link.output.1.map { name in pages.first { $0.parts.last == String(name) } } ?? file
+            let directory = URL(filePath: "/" + file.path).deletingLastPathComponent()
+            for link in text.matches(of: /\]\(([^):#]+\.md)?#([^)]+)\)/) {
+                let path = link.output.1.map { directory.appending(path: String($0)).standardized.path() }
+                let page = path.map { path in pages.first { "/" + $0.path == path } } ?? file
                 let anchors = (page?.lines ?? []).filter { $0.hasPrefix("#") }.map { heading in
                     heading.drop { $0 == "#" || $0 == " " }.lowercased().replacing(" ", with: "-")
                         .filter { $0.isLetter || $0.isNumber || $0 == "-" }
@@ -78,7 +76,7 @@ struct DocumentTests {
 
     @Test("the README has at most 110 lines, and the architecture 200")
     func overviewsAreShort() {
-        for (path, limit) in [("README.md", 110), ("docs/ARCHITECTURE.md", 200)] {
+        for (path, limit) in [("README.md", 110), ("docs/internals/architecture.md", 200)] {
             #expect(SourceTree.files.contains { $0.path == path && $0.lineCount <= limit }, "\(path)")
         }
     }
@@ -90,16 +88,18 @@ struct DocumentTests {
             for (index, line) in file.lines.enumerated() {
                 guard line.contains(".md") else { continue }
                 for name in line.matches(of: /[A-Za-z0-9_\/.-]+\.md\b/).map(\.output) {
-                    let isThere = pages.contains { $0 == name || $0.hasSuffix("/" + name) }
+                    // The tables' links lead from docs/reference.
+                    let tail = name.replacing("../", with: "")
+                    let isThere = pages.contains { $0 == tail || $0.hasSuffix("/" + tail) }
                     #expect(isThere, "\(file.path):\(index + 1): there is no \(name)")
                 }
             }
         }
     }
 
-    @Test("ARCHITECTURE.md says what is in each directory of the core")
+    @Test("the architecture says what is in each directory of the core")
     func directoriesAreExplained() throws {
-        let text = try #require(SourceTree.text(of: "docs/ARCHITECTURE.md"))
+        let text = try #require(SourceTree.text(of: "docs/internals/architecture.md"))
         let core = ["Identity", "Workloads", "SidecarProtocol", "SidecarLogic", "ReplicatedState"]
         let directories = Set(
             SourceTree.sources.filter { $0.parts.count > 3 && core.contains($0.parts[1]) }
@@ -133,6 +133,18 @@ struct DocumentTests {
             .joined(separator: "\n")
         let targets: [Substring] = top.matches(of: /\n    make ([a-z-]+)/).map(\.output.1)
         #expect(targets == ["preview", "test"])
+    }
+
+    @Test("each page of the runbook has the four parts, and Prometheus's rules name only such pages")
+    func runbook() throws {
+        let pages = SourceTree.files.filter { $0.path.hasPrefix("docs/runbook/") }
+        for page in pages {
+            let headings = page.lines.filter { $0.hasPrefix("## ") }.map { String($0.dropFirst(3)) }
+            #expect(headings == ["Symptom", "Commands", "Loss", "Check afterwards"], "\(page.path)")
+        }
+        let named = try #require(SourceTree.text(of: "Deploy/monitoring/rules.yaml")).matches(
+            of: /runbook: ([^}]+)/)
+        #expect(!named.isEmpty && named.allSatisfy { name in pages.contains { $0.path == name.output.1 } })
     }
 
     @Test("the change log has a place for what isn't released")

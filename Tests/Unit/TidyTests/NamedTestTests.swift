@@ -15,7 +15,9 @@ struct NamedTestTests {
         }
     }
 
-    @Test("exist, by file and name", arguments: ["Tests/THREATS.md", "docs/NIST-800-207.md"])
+    @Test(
+        "exist, by file and name",
+        arguments: ["Tests/THREATS.md", "Tests/CLAIMS.md", "docs/internals/nist.md"])
     func exist(path: String) throws {
         let text = try #require(SourceTree.text(of: path))
         let references = Self.references(in: text[...])
@@ -48,7 +50,7 @@ struct NamedTestTests {
 
     @Test("hold each of the seven tenets, which say what isn't covered")
     func tenetsAreHeld() throws {
-        let text = try #require(SourceTree.text(of: "docs/NIST-800-207.md"))
+        let text = try #require(SourceTree.text(of: "docs/internals/nist.md"))
         let sections = text.components(separatedBy: "\n## ").dropFirst()
         #expect(sections.count == 7)
         for (index, section) in sections.enumerated() {

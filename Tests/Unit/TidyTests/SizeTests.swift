@@ -126,8 +126,8 @@ struct SizeTests {
     func noMachinePaths() {
         let home = SourceTree.root.path(percentEncoded: false)
         let forbidden = [home, "/" + "home/", "/" + "root/", "/" + "Users/", "/" + "work/"]
-        // A user of the tests has a home; a mount point is named where it is masked.
-        let lawful = ["/" + "home/mesh-test"]
+        // The users of the tests and of the start pages have homes.
+        let lawful = ["/" + "home/mesh-test", "/" + "home/user"]
         for file in SourceTree.files {
             for (index, line) in file.lines.enumerated() {
                 for path in forbidden

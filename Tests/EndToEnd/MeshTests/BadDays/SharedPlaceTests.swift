@@ -101,6 +101,24 @@ struct SharedPlaceTests {
         }
     }
 
+    @Test("a backup that lacks a new volume isn't ok, and the next one comes at once")
+    func addedVolume() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            try await importImage(on: a)
+            try await apply(["one": "backup: {to: /srv/backups, password: pw}"], on: a)
+            try await awaitStates(["ok"], on: a)
+            let change = "s|one:/data|&, two:/more|; s|^volumes: {|&two: {}, |"
+            try await a.succeed(["sed", "-i", change, a.mesh.work + "/compose.yaml"])
+            try #require(try await type(a, "apply").isSuccess)
+            try await awaitStates(["ok"], on: a)
+            let listed = try await restic(
+                "$R ls --tag p/two latest", at: a.outside("/srv/backups"), key: "pw", a)
+            #expect(listed.output.contains("/two"), "\(listed)")
+            await a.stopHard()
+        }
+    }
+
     @Test(
         "a repository that has vanished or was replaced is a failure, also on the next home, until a person accepts it"
     )
@@ -113,6 +131,14 @@ struct SharedPlaceTests {
             try await apply(["one": "backup: {to: \(place), password: pw}"], on: a)
             try await awaitStates(["ok"], on: a)
             // The first backup is ok before its trial has ended. A second one waits for that.
+            #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
+            // A restored volume still knows its repository.
+            for words in [
+                ["stop", "p/one"], ["volume", "restore", "--backup", "p/one"], ["restart", "p/one"],
+            ] {
+                let outcome = try await a.start(["mesh"] + words, as: words[0]).outcome(within: Self.slow)
+                try #require(outcome.isSuccess, "\(outcome)")
+            }
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
             try await a.succeed(["mv", a.outside("/mnt/disk"), a.outside("/mnt/away")])
             #expect(try await findings(on: a).first?["fix"].text?.contains("\(place) is gone") == true)

@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import ProgramFiles
 import Synchronization
 
 /// Where the built executables of the mesh lie, for everybody to read.
@@ -30,7 +31,7 @@ enum Executables {
     private static func stage(from built: String) throws -> String {
         let directory = try Scratch.directory("bin")
         for name in names {
-            try FileManager.default.copyItem(atPath: "\(built)/\(name)", toPath: "\(directory)/\(name)")
+            try ProgramFiles.copy("\(built)/\(name)", to: "\(directory)/\(name)")
         }
         return directory
     }
@@ -53,7 +54,7 @@ enum Executables {
                     source = try freeCopy(of: source, among: &copies[name, default: []])
                 }
                 if Glibc.link(source, "\(own)/\(name)") == 0 { continue }
-                try FileManager.default.copyItem(atPath: source, toPath: "\(own)/\(name)")
+                try ProgramFiles.copy(source, to: "\(own)/\(name)")
             }
         }
     }
@@ -63,10 +64,7 @@ enum Executables {
         if let free = copies.first(where: { stat($0, &status) == 0 && status.st_nlink == 1 }) { return free }
         let copy =
             "\(try Scratch.directory("copies"))/\(URL(filePath: source).lastPathComponent)-\(copies.count)"
-        // Another process writes it, since a file that this one's children inherit for writing can't be executed.
-        let process = try Scratch.start(#"install "$@""#, [source, copy])
-        while process.ended == nil { usleep(2_000) }
-        guard process.ended == .exited(0) else { throw HarnessError("\(source) can't be copied to \(copy)") }
+        try ProgramFiles.copy(source, to: copy)
         copies.append(copy)
         return copy
     }

@@ -2,6 +2,7 @@
 
 import Foundation
 import Glibc
+import ProgramFiles
 import Synchronization
 import Testing
 
@@ -151,6 +152,7 @@ final class Mesh: Sendable {
             chown(parent, person.uid, person.gid)
         }
         try Data(text.utf8).write(to: URL(filePath: path))
+        if mode & 0o111 != 0 { ProgramFiles.awaitExecutable(path) }
         chmod(path, mode)
         chown(path, person.uid, person.gid)
         return path

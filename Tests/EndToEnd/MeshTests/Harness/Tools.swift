@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import ProgramFiles
 
 extension Mesh {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
@@ -14,7 +15,7 @@ extension Mesh {
             try Skip.now("\(name) isn't installed (Scripts/test-tools)")
         }
         let copy = "\(directory)/\(source.lastPathComponent)"
-        try FileManager.default.copyItem(atPath: source.resolvingSymlinksInPath().path, toPath: copy)
+        try ProgramFiles.copy(source.path, to: copy)
         return copy
     }
 }

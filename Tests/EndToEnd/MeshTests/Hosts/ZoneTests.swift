@@ -6,10 +6,10 @@ import Testing
 
 @Suite("Zones", .scheduled(.medium))
 struct ZoneTests {
-    private func serve(_ host: Host, port: Int = 7000) async throws -> Running {
+    private func serve(_ host: Host, delay seconds: Double = 0) async throws -> Running {
         let web = try host.launch(
             "web", ["--serve", "7000", "--accept", "client"],
-            host.mesh.python("serve", Peer.saysItsName, host.name))
+            host.mesh.python("serve", Peer.saysItsName, host.name, "\(seconds)"))
         try await web.listens(on: 7000)
         return web
     }
@@ -32,8 +32,9 @@ struct ZoneTests {
             try a.meet("listen: [\"10.77.0.1:7400\"]\nzone: west\n")
             try b.meet("listen: [\"10.77.1.1:7400\"]\nseeds: [\"10.77.0.1:7400\"]\nzone: East\n")
             try c.meet("seeds: [\"10.77.1.1:7400\"]\nzone: east\n")
-            _ = try await serve(a)
-            let near = try await serve(c)
+            // The near instance is the slower one, so only its zone can bring it the calls.
+            _ = try await serve(a, delay: 0.08)
+            let near = try await serve(c, delay: 0.1)
             let idle = try b.launch("client", ["--call", "web"], ["sleep", "600"])
             func instances() async throws -> [String: JSON] {
                 let pinged = try await b.mesh("ping", "web", "--json")
@@ -48,10 +49,8 @@ struct ZoneTests {
             }
             let shown = try await b.mesh("ping", "web")
             #expect(shown.output.contains("east") && shown.output.contains("west"), "\(shown)")
-            let answers = try await calls(b, 200)
-            // The other instance gets an occasional call, so that the caller knows how it performs.
-            let own = answers.firstMatch(of: /c=(\d+)/).flatMap { Int($0.output.1) }
-            #expect((own ?? 0) >= 190, "\(answers)")
+            // A single call measures the other instance. A caller rightly leaves the near one if a busy machine stalls that.
+            try await eventually("a caller that stays in its zone") { try await calls(b, 20) == "a=1 c=19" }
             try await near.end()
             #expect(try await calls(b, 20) == "a=20")
             try await idle.end()

@@ -17,9 +17,10 @@ struct UpdateAccessTests {
             def do_GET(self):
                 address = urllib.parse.urlsplit(self.path)
                 given = self.headers["Authorization"]
-                if os.path.exists("hangs"):
-                    print("holds", flush=True)
-                    time.sleep(600)
+                client = "curl" if self.headers.get("User-Agent", "").startswith("curl") else "skopeo"
+                if not address.netloc and os.path.exists("holds-" + client):
+                    print("holds", client, flush=True)
+                    while os.path.exists("holds-" + client): time.sleep(0.1)
                 if address.path == "/token":
                     return self.answer(200, body=b'{"token": "granted"}') if given == "Basic YW5uYTpzZWNyZXQ=" and not os.path.exists("revoked") else self.answer(401)
                 if not address.netloc and given != "Bearer granted":
@@ -34,6 +35,20 @@ struct UpdateAccessTests {
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 5001), Front)
         print("listens", flush=True)
         server.serve_forever()
+        """
+
+    /// Applies the file with a login and a proxy that end with the session.
+    private static let session = """
+        mkdir -p session ~/.config/containers
+        printf '[[registry]]\\nlocation = "registry.test"\\ninsecure = true\\n' >~/.config/containers/registries.conf
+        echo '{"auths": {"127.0.0.1:5001": {}}, "credsStore": "test"}' >session/config.json
+        cat >session/docker-credential-test <<'END'
+        #!/bin/sh
+        [ "$1 $(cat)" = "get 127.0.0.1:5001" ] && echo '{"Username": "anna", "Secret": "secret"}'
+        END
+        chmod +x session/docker-credential-test
+        PATH=$PWD/session:$PATH DOCKER_CONFIG=$PWD/session HTTP_PROXY=127.0.0.1:5001 HTTPS_PROXY=127.0.0.1:5001 mesh apply
+        rm -r session
         """
 
     @Test(
@@ -59,20 +74,7 @@ struct UpdateAccessTests {
             try a.mesh.write(
                 "name: p\nservices:\n  private: {image: '127.0.0.1:5001/private:1', \(service), \(check)}\n  far: {image: 'registry.test/far:1', \(service), \(check)}\n",
                 to: "compose.yaml")
-            try await site.shell(
-                a,
-                """
-                mkdir -p session ~/.config/containers
-                printf '[[registry]]\\nlocation = "registry.test"\\ninsecure = true\\n' >~/.config/containers/registries.conf
-                echo '{"auths": {"127.0.0.1:5001": {}}, "credsStore": "test"}' >session/config.json
-                cat >session/docker-credential-test <<'END'
-                #!/bin/sh
-                [ "$1 $(cat)" = "get 127.0.0.1:5001" ] && echo '{"Username": "anna", "Secret": "secret"}'
-                END
-                chmod +x session/docker-credential-test
-                PATH=$PWD/session:$PATH DOCKER_CONFIG=$PWD/session HTTP_PROXY=127.0.0.1:5001 HTTPS_PROXY=127.0.0.1:5001 mesh apply
-                rm -r session
-                """)
+            try await site.shell(a, Self.session)
             func requests(_ method: String) -> Int {
                 front.output.components(separatedBy: "\(method) /v2/private/manifests/").count - 1
             }
@@ -80,6 +82,10 @@ struct UpdateAccessTests {
             try await eventually("two looks for a newer image") { requests("HEAD") >= 3 }
             #expect(requests("GET") == pulls && pulls <= 3, "\(front.output)")
 
+            // These sessions have no proxy, and the updates still need it.
+            try await site.shell(
+                a,
+                "mesh apply && mesh image update p/far && NO_PROXY=other.test SSL_CERT_DIR=/none mesh apply")
             try await push("two")
             for name in ["private", "far"] {
                 try await eventually("the update of \(name)", within: DataHosts.slow) {
@@ -97,13 +103,55 @@ struct UpdateAccessTests {
                     #"mesh_trouble{kind="update",name="p/private"} 1"#)
             }
             #expect(try await site.type(a, "apply").contains("updates of 127.0.0.1:5001/private:1 will fail"))
-            // An update that waits for its registry ends with its workloads, or it would be left over.
-            try await site.shell(a, "touch hangs")
-            try await eventually("an update to wait", within: DataHosts.slow) {
-                front.output.contains("holds")
-            }
-            try await site.type(a, "rm", "compose.yaml")
-            try await site.shell(a, "! grep -rs YW5uYTpzZWNyZXQ \(a.mesh.state)")
+            let moved = try await site.shell(
+                a, "! HTTPS_PROXY=127.0.0.1:9 HTTP_PROXY=127.0.0.1:9 mesh image update p/far 2>&1")
+            #expect(moved.contains("the proxy for registry.test can't be reached"), "\(moved)")
+            try await expectLoginForgotten(site, front)
+            try await expectLoginKeptBesideSweep(site, front)
         }
+    }
+
+    private func expectLogin(
+        in names: [Substring], _ site: DataHosts, sourceLocation: SourceLocation = #_sourceLocation
+    ) async throws {
+        let a = site.hosts[0]
+        let found = try await site.shell(
+            a, "grep -rls YW5uYTpzZWNyZXQ \(a.mesh.state) \(a.mesh.runtime) | sed 's|.*/||'")
+        #expect(found.split(separator: "\n") == names, sourceLocation: sourceLocation)
+    }
+
+    /// An update that waits for its registry is killed with its workloads, and leaves no login behind.
+    private func expectLoginForgotten(_ site: DataHosts, _ front: Running) async throws {
+        let a = site.hosts[0]
+        try await site.shell(a, "touch holds-skopeo")
+        try await eventually("a pull to wait", within: DataHosts.slow) {
+            front.output.contains("holds skopeo")
+        }
+        try await expectLogin(in: ["access"], site)
+        // A process that is killed while it saves the logins leaves this draft.
+        try await site.shell(a, "cd \(a.mesh.state)/images && cp access access.new")
+        try await site.type(a, "rm", "compose.yaml")
+        try await expectLogin(in: [], site)
+        try await site.shell(a, "rm holds-skopeo revoked")
+    }
+
+    /// Another workload is removed after `mesh apply` has kept the login, and before it has sent its order.
+    private func expectLoginKeptBesideSweep(_ site: DataHosts, _ front: Running) async throws {
+        let a = site.hosts[0]
+        let program = "command: [busybox, sleep, infinity], stop_signal: SIGKILL"
+        try await site.apply("services:\n  other: {image: box, \(program)}", on: a)
+        try a.mesh.write(
+            "name: q\nservices:\n  private: {image: '127.0.0.1:5001/private:1', \(program), x-mesh: {update: {at: '@every 1h'}}}\n",
+            to: "compose.yaml")
+        let applying = try a.start(["sh", "-ec", "touch holds-curl\n" + Self.session], as: "apply")
+        try await eventually("the apply to wait", within: DataHosts.slow) {
+            front.output.contains("holds curl")
+        }
+        try await site.shell(a, "mesh rm p/other && rm holds-curl")
+        let applied = try await applying.outcome(within: DataHosts.slow)
+        try #require(applied.isSuccess, "\(applied)")
+        try await expectLogin(in: ["access"], site)
+        try await site.type(a, "rm", "compose.yaml")
+        try await expectLogin(in: [], site)
     }
 }

@@ -1,4 +1,4 @@
-// From release 0.1.0 to this build, as docs/UPGRADING.md tells it: its commands, its data, and its hosts while they run.
+// From release 0.1.0 to this build, as docs/guides/upgrade.md tells it: its commands, its data, and its hosts while they run.
 
 import Foundation
 import Glibc

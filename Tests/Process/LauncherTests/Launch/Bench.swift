@@ -4,6 +4,7 @@
 import Foundation
 import Identity
 import Primitives
+import ProgramFiles
 import Testing
 
 /// On whose behalf a test launches.
@@ -56,7 +57,9 @@ final class Bench {
             chmod(path(part), part == "" || part == "bin" ? 0o755 : 0o700)
         }
         let programs = ["mesh-sidecar", "mesh-node", "mesh"].map { Bench.fixtures.appending(path: $0) }
-        try Bench.copy(programs + [Bench.launcher] + Bench.runtime, to: directory.appending(path: "bin"))
+        for file in programs + [Bench.launcher] + Bench.runtime {
+            try ProgramFiles.copy(file.path(percentEncoded: false), to: path("bin/" + file.lastPathComponent))
+        }
         try Data(Bench.trustBundle).write(to: directory.appending(path: "state/trust/bundle"))
         chown(path("state/trust/bundle"), caller.userID, caller.groupID)
         // A sidecar of another user, whom root launches for, writes there as well.
@@ -64,18 +67,6 @@ final class Bench {
     }
 
     deinit { try? FileManager.default.removeItem(at: directory) }
-
-    /// Copies in another process: a program that this one has open for writing can't be executed, and neither can
-    /// one that a process just forked from this one has.
-    private static func copy(_ files: [URL], to directory: URL) throws {
-        let copying = Process()
-        copying.executableURL = URL(fileURLWithPath: "/bin/cp")
-        copying.arguments =
-            files.map { $0.path(percentEncoded: false) } + [directory.path(percentEncoded: false)]
-        try copying.run()
-        copying.waitUntilExit()
-        try #require(copying.terminationStatus == 0)
-    }
 
     func bin(_ name: String) -> URL { directory.appending(path: "bin/\(name)") }
 
@@ -86,6 +77,7 @@ final class Bench {
 
     func write(_ text: String, to name: String, mode: mode_t = 0o644) throws {
         try Data(text.utf8).write(to: directory.appending(path: name))
+        if mode & 0o111 != 0 { ProgramFiles.awaitExecutable(path(name)) }
         chown(path(name), caller.userID, gid_t.max)
         chmod(path(name), mode)
     }

@@ -33,6 +33,7 @@ package struct PlacementWorld {
     private static let heartbeatBytes = 250
     /// Up to so many hosts each heartbeat brings a decision, by which changed facts are noticed.
     private static let smallHosts = 20
+    private static let crowdHosts = 200
 
     package private(set) var now = MonotonicTime(nanoseconds: 1_000_000_000)
     package var hosts: [SimulatedHost]
@@ -229,7 +230,8 @@ package struct PlacementWorld {
             if isBack {
                 schedule(index, at: hosts.count <= PlacementWorld.smallHosts ? now : now + decisionDelay)
             }
-            scheduleBeat(index)
+            // The decision does this too, once for all the first heartbeats of a large world.
+            if !isBack || hosts.count <= PlacementWorld.crowdHosts { scheduleBeat(index) }
         case .hostStatus(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
             hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)

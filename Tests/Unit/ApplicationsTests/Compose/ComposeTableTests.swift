@@ -5,9 +5,10 @@ import Testing
 
 @Suite("The table of compose keys")
 struct ComposeTableTests {
-    @Test("docs/COMPOSE.md says what the table says")
+    @Test("docs/reference/compose-keys.md says what the table says")
     func document() throws {
-        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/COMPOSE.md").standardized
+        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/reference/compose-keys.md")
+            .standardized
         if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {
             try ComposePage.text.write(to: place, atomically: true, encoding: .utf8)
         }

@@ -1,34 +1,14 @@
 @testable import Applications
 
-/// docs/MANIFESTS.md: its own words, and the table of fields.
+/// docs/reference/kubernetes-keys.md: its opening, and the table of fields.
 enum ManifestPage {
     static var text: String { beginning + kinds + section("As written", asWritten) + others }
 
     private static let beginning = """
-        # Kubernetes manifests
+        # Kinds and fields of Kubernetes
 
-        `mesh apply` runs manifests unchanged, on hosts without a cluster. Each Pod gets its own sidecar and identity.
-
-        ```sh
-        mesh plan deployment.yaml      # shows how each line is handled; nothing runs yet
-        mesh apply deployment.yaml     # several files or a directory belong together: mesh apply k8s/
-        mesh ps                        # and mesh logs shop/web
-        mesh rm shop/web
-        ```
-
-        mesh refuses a line that it can't follow, suggests an alternative, and changes nothing. It lists all differences in
-        behaviour. Render charts and kustomizations first: `helm template NAME CHART > all.yaml`, `kubectl kustomize DIR >
-        all.yaml`.
-
-        | | |
-        | --- | --- |
-        | names | an object is the workload `NAMESPACE/NAME`, and `default` is the namespace of those that name none |
-        | Services | callers know one as `web`, `web.shop`, `web.shop.svc` and `web.shop.svc.cluster.local`, by `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`, and by DNS queries for `_http._tcp.web` (SRV). It leads to every workload that it selects, and its `port` to their `targetPort`. Where two Services lead one TCP port of a workload to two, the later one gets a workload that passes connections on |
-        | access | all workloads can call each other, as in a cluster, until a NetworkPolicy selects a workload. Only workloads of the files that are applied together know each other |
-        | outside | `public` and `lan`, unless a NetworkPolicy says otherwise |
-        | images | pulled if they are missing; at each `mesh apply` for `imagePullPolicy: Always`, and for the tag `latest` unless the image was imported |
-        | a ConfigMap or Secret | variables, and files that `mesh apply` writes; up to 1 MiB of them is sent to other hosts. Objects that you create by hand need a file, too: `kubectl create secret generic keys --from-literal=a=b --dry-run=client -o yaml` |
-        | a Pod | a workload. Several containers are its `programs`, with one network, one name and one sidecar: `mesh ps` lists them below it, `mesh logs shop/web --program NAME` prints one's output, `mesh exec -c NAME shop/web sh` runs beside it. The end of a Job's containers is the workload's |
+        This page lists how `mesh apply` handles each kind and field, and `mesh plan` shows that for your own files.
+        [The guide](../guides/kubernetes.md) has the commands, and the rules for names and access.
 
 
         """
@@ -67,7 +47,8 @@ enum ManifestPage {
         .daemonSet: "a workload on each host",
         .job: "a workload that is tried again until it succeeds",
         .cronJob: "a workload that is started at its times",
-        .service: "names, ports, and ports of the host", .ingress: "[sites](SITES.md#ingress) on every host",
+        .service: "names, ports, and ports of the host",
+        .ingress: "[sites](../guides/https.md#ingress) on every host",
         .configMap: "variables and files", .secret: "variables and files",
         .persistentVolumeClaim: "a volume that mesh keeps",
         .namespace: "its labels, for policies",
@@ -160,7 +141,7 @@ enum ManifestPage {
                         ),
                         (
                             ["resources.limits.nvidia.com/gpu"],
-                            "a program of an image gets no device of the host's; run it as a program of the host's"
+                            "a manifest can't name a device of the host; run it from a compose file, with `devices:`"
                         ),
                     ]
             ).dropLast()

@@ -44,7 +44,7 @@ import Workloads
                 pod("securityContext: {privileged: true}"), 9, "no program gets the host's own rights",
                 "capabilities"
             ),
-            (pod("resources: {limits: {nvidia.com/gpu: 1}}"), 9, "nvidia.com/gpu", "mesh: 1"),
+            (pod("resources: {limits: {nvidia.com/gpu: 1}}"), 9, "nvidia.com/gpu", "devices:"),
             (pod("resources: {requests: {memory: 1 GB}}"), 9, "\"1 GB\" is no quantity", "512Mi"),
             (pod("args: []", "hostNetwork: true"), 5, "a network and processes of its own", "hostPort"),
             (
@@ -153,6 +153,6 @@ import Workloads
                 precondition(plan.workloads.allSatisfy { $0.configuration.contradictions().isEmpty })
             }
         )
-        try Mutations.check("manifests", of: [property], from: seeds)
+        try Mutations.check("manifests", of: [property], from: seeds, rounds: 3_000)
     }
 }

@@ -5,9 +5,11 @@ import Testing
 
 @Suite("The table of manifests' fields")
 struct ManifestTableTests {
-    @Test("docs/MANIFESTS.md says what the table says")
+    @Test("docs/reference/kubernetes-keys.md says what the table says")
     func document() throws {
-        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/MANIFESTS.md").standardized
+        let place = URL(filePath: #filePath).appending(
+            path: "../../../../../docs/reference/kubernetes-keys.md"
+        ).standardized
         if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {
             try ManifestPage.text.write(to: place, atomically: true, encoding: .utf8)
         }

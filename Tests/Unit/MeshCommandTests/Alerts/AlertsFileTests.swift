@@ -94,6 +94,13 @@ struct AlertsFileTests {
                 && discord["allowed_mentions"]["parse"] == .list([]))
     }
 
+    @Test("a message names its page of the runbook")
+    func runbook() throws {
+        let page = "docs/runbook/service-down.md"
+        let hook = try #require(JSON(parsing: Array(try request("{hook: 'https://a'}").body.utf8)))
+        #expect(hook["runbook"].text == page && hook["text"].text?.hasSuffix("\nRunbook: " + page) == true)
+    }
+
     @Test("a mail's password needs TLS, and stays one value for curl")
     func mail() throws {
         let request = try request(#"{mail: a@b, server: "m:587", user: ann, password: 'x"\y'}"#)

@@ -67,9 +67,9 @@ import Workloads
         #expect(compiled.configuration.egress.count == 2)
     }
 
-    @Test("the example of docs/CONFIGURATION.md is a file that can be used")
+    @Test("the example of docs/reference/config.md is a file that can be used")
     func documentedExample() throws {
-        let page = URL(filePath: #filePath).appending(path: "../../../../../docs/CONFIGURATION.md")
+        let page = URL(filePath: #filePath).appending(path: "../../../../../docs/reference/config.md")
             .standardized
         let text = try String(contentsOf: page, encoding: .utf8)
         let example = try #require(text.split(separator: "```yaml\n").last?.split(separator: "```").first)

@@ -1,11 +1,11 @@
-/// The text of docs/COMMANDS.md about clients and scripts, beside its tables.
+/// The text of docs/reference/redis-commands.md about clients and scripts, beside its tables.
 enum CommandNotes {
     static let clients = [
         "- A pipeline may be as long as clients like: replies wait up to a quarter of the workload's `memory`, and requests",
         "  behind them up to another. A client that reads no replies for 30 s, while no more of its requests can be taken,",
         "  is disconnected, and the log says so. So is a subscriber that doesn't read what is published.",
         "- `PUBLISH` answers with the number of subscribers at the client's own instance, and `PUBSUB` tells of those alone, as in a",
-        "  Redis cluster. Those of other instances, and of [other workloads](STATE.md#channels), hear the message too.",
+        "  Redis cluster. Those of other instances, and of [other workloads](../guides/redis-state.md#channels), hear the message too.",
         "- One reply may be as long as `memory`, 64 MiB at least; a longer one is an error. A request has 64 MiB, however",
         "  many words these are, as far as `memory` has room for them.",
         "- `POST` and `Host:` end a connection without an answer, as in Redis: a program that fetches URLs for others could be",
@@ -37,6 +37,6 @@ enum CommandNotes {
         "- `LATENCY HISTOGRAM`: redis_exporter. `INFO commandstats`, `SLOWLOG` and `LATENCY LATEST` are there.",
         "",
         "Each test of Redis's, Valkey's and redis-py's suites that fails here is named, with its reason, in",
-        "[Tests/Conformance/Suites/expected](../Tests/Conformance/Suites/expected).",
+        "[Tests/Conformance/Suites/expected](../../Tests/Conformance/Suites/expected).",
     ]
 }

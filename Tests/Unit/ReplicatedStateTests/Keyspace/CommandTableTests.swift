@@ -3,13 +3,15 @@ import Testing
 
 @testable import ReplicatedState
 
-/// docs/COMMANDS.md is the command table, as written by MESH_WRITE_TABLES=1.
+/// docs/reference/redis-commands.md is the command table, as written by MESH_WRITE_TABLES=1.
 @Suite("The command table")
 struct CommandTableTests {
-    @Test("docs/COMMANDS.md says what the table says")
+    @Test("docs/reference/redis-commands.md says what the table says")
     func document() throws {
-        let position = URL(filePath: #filePath).appending(path: "../../../../../docs/COMMANDS.md")
-            .standardized
+        let position = URL(filePath: #filePath).appending(
+            path: "../../../../../docs/reference/redis-commands.md"
+        )
+        .standardized
         let text = CommandTableTests.text
         if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {
             try text.write(to: position, atomically: true, encoding: .utf8)
@@ -101,7 +103,7 @@ struct CommandTableTests {
         "- A replica publishes what its own clients do, what expires there, and what other replicas change, each to its own",
         "  subscribers, so nobody hears of a change twice.",
         "- Under `strong` every replica publishes the events of the command itself, wherever that was sent: the leader passes",
-        "  them on. A leader of release 0.1.0 doesn't, and its followers do as under `eventual`.",
+        "  them on.",
         "- Under `eventual` a replica knows of another's change only what it makes of a key. It tells that as the command would",
         "  that does no more: `set`, `hset`, `hdel`, `sadd`, `srem`, `zadd`, `zrem`, `xadd`, `xdel`, `xsetid`, `xgroup-*`, `lpush`,",
         "  `rpush`, `linsert`, `lset`, `lpop`, `rpop`, `lrem`, `expire`, `persist`, `del`, `new`; once where several alike",

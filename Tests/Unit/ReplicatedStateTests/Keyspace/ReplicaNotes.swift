@@ -1,4 +1,4 @@
-/// The text of docs/COMMANDS.md about concurrent commands; `ReplicaMeetingTests` verifies it.
+/// The text of docs/reference/redis-commands.md about concurrent commands; `ReplicaMeetingTests` verifies it.
 enum ReplicaNotes {
     static let text = """
         Concurrent commands, a moment apart or during a partition, merge by these rules:
@@ -22,8 +22,7 @@ enum ReplicaNotes {
         - `BLPOP`, `LPOP` and other conditional commands are atomic on their own replica: two that pop at once may get the same
           element. Consume a queue at one replica.
 
-        The replica whose command would otherwise lose enforces these rules when it learns of the other command, by changes that
-        earlier releases understand too. So a mixed group stays equal, but the rules don't cover writes at an earlier release.
+        The replica whose command would otherwise lose enforces these rules when it learns of the other command.
 
         Single commands:
         """
@@ -53,12 +52,5 @@ enum ReplicaNotes {
           their size. `radix-tree-keys` and `radix-tree-nodes` follow from the length.
         - `XTRIM … MINID` goes by the ids. After an `XSETID` back behind deleted entries Redis keeps later ones behind those,
           and stops at the first deleted one that is greater.
-
-        Replicas of release 0.1.0 have no consumer groups:
-
-        | beside such a replica | |
-        | --- | --- |
-        | `eventual` | It stores the groups and passes them on, and shows them once it is upgraded. Until then its `MESH.DIGEST` differs, its subscribers hear `xadd` or `xdel` when a group changes or entries are removed, and a `RENAME`, `COPY` or `MOVE` sent to it leaves the groups behind. |
-        | `strong` | `XGROUP CREATE` is refused, and `entries-added` doesn't count removed entries. One that joins a state with groups stops serving it, and its log says `update mesh`. |
         """
 }

@@ -146,6 +146,26 @@ struct SessionRekeyTests {
         }
     }
 
+    @Test("an idle session with heads sends each fourth ping, and still notices silence")
+    func sparedPings() throws {
+        let pair = try SessionPair.established()
+        let session = pair.ends[0].session
+        var pings: [Bool] = []
+        for _ in 0..<8 {
+            pair.advance(Limits.pingDuration)
+            for end in pair.ends {
+                end.session.send(.head(PolicyHead(epoch: 1, hash: [UInt8](repeating: 1, count: 32))!))
+            }
+            pair.pump()
+            try session.passTime(at: pair.now)
+            pings.append(session.flushByteCount > 0)
+            pair.pump()
+        }
+        #expect(pings == [false, false, false, true, false, false, false, true])
+        pair.advance(Limits.silenceTimeout)
+        #expect(throws: SessionError.silence) { try session.passTime(at: pair.now) }
+    }
+
     @Test("a silent peer is asked, and given up after its time")
     func silence() throws {
         let pair = try SessionPair.established()

@@ -2,7 +2,7 @@ import Identity
 import Primitives
 import Workloads
 
-/// The text of docs/CONFIGURATION.md.
+/// The text of docs/reference/config.md.
 enum ConfigurationPage {
     static var text: String {
         var lines = introduction + [""]
@@ -90,7 +90,7 @@ enum ConfigurationPage {
         - A **workload's name** is `db`, `shop/db` or, as `mesh status` prints it, `spiffe://DOMAIN/ns/shop/w/db`.
           A `_` in it counts as `-`: `my_db` is `my-db`.
         - A **host** in `egress` is `api.example.com:443`, or a URL that says no more: `https://api.example.com`.
-          [OUTSIDE.md](OUTSIDE.md) lists the other forms.
+          [ports-and-egress.md](../guides/ports-and-egress.md) lists the other forms.
         - **Variables** such as `$HOME` aren't replaced, nor is `~`. `mesh config check` warns if a command contains one.
         - Words such as `eventual` are case-insensitive. A list of one entry needs no brackets.
         - The file is UTF-8, or UTF-16 as Windows saves it. Anchors, aliases and tags of YAML are refused.

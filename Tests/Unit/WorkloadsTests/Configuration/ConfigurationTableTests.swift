@@ -4,12 +4,12 @@ import Primitives
 import Testing
 import Workloads
 
-/// docs/CONFIGURATION.md is the tables of keys, as written by MESH_WRITE_TABLES=1.
+/// docs/reference/config.md is the tables of keys, as written by MESH_WRITE_TABLES=1.
 @Suite("The table of configuration keys")
 struct ConfigurationTableTests {
-    @Test("docs/CONFIGURATION.md says what the tables say")
+    @Test("docs/reference/config.md says what the tables say")
     func document() throws {
-        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/CONFIGURATION.md")
+        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/reference/config.md")
             .standardized
         let text = ConfigurationPage.text
         if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {

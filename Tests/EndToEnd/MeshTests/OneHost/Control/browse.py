@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Opens `mesh page` in Chromium, and prints what it shows as JSON.
 
-    browse.py [--pictures FOLDER] [--visits N] [NAMESPACE/NAME=TEXT | =TEXT]…
+    browse.py [--pictures FOLDER [--height PIXELS]] [--visits N] [NAMESPACE/NAME=TEXT | =TEXT]…
 
 Each argument is a view, the overview where it has no name, and a text to wait for. Run it in a network namespace without a
 way out: browsers call their makers. Chromium is driven over its debugging pipe, which needs no library.
@@ -77,13 +77,13 @@ class Browser:
             time.sleep(0.1)
         return value
 
-    def look(self, screen: str, scheme: str, picture: str | None) -> dict:
+    def look(self, screen: str, scheme: str, picture: str | None, cut: int | None) -> dict:
         width, height = SCREENS[screen]
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
         self.wait(f"innerWidth === {width} && (render(), true)")
         if picture:
-            clip = {"x": 0, "y": 0, "width": width, "height": self.value("document.body.scrollHeight"), "scale": 1}
+            clip = {"x": 0, "y": 0, "width": width, "height": cut or self.value("document.body.scrollHeight"), "scale": 1}
             with open(f"{picture}-{screen}-{scheme}.png", "wb") as file:
                 file.write(base64.b64decode(
                     self.call("Page.captureScreenshot", captureBeyondViewport=True, clip=clip)["data"]))
@@ -110,13 +110,15 @@ def visit(browser: Browser, page: subprocess.Popen, options: argparse.Namespace)
         browser.value(f"location.hash = {json.dumps(name)}")
         browser.wait(f"routes().every(isLoaded) && document.body.innerText.includes({json.dumps(text)})")
         picture = options.pictures and f"{options.pictures}/{name.replace('/', '-') or 'overview'}"
-        found["views"] += [browser.look(screen, scheme, picture) for screen in SCREENS for scheme in ("light", "dark")]
+        found["views"] += [
+            browser.look(screen, scheme, picture, options.height) for screen in SCREENS for scheme in ("light", "dark")]
     return {**found, "errors": browser.errors, "private_kb": private_kilobytes(page.pid)}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pictures")
+    parser.add_argument("--height", type=int)
     parser.add_argument("--visits", type=int, default=1)
     parser.add_argument("views", nargs="*")
     options = parser.parse_args()

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// The table of what a program sees on each datapath, in docs/DATAPATHS.md, is what these runs find.
+/// The table of what a program sees on each datapath, in docs/reference/datapaths.md, is what these runs find.
 ///
 /// `MESH_WRITE_TABLES=1` writes the file again instead of comparing it.
 @Suite(.scheduled)
@@ -44,8 +44,10 @@ struct DatapathTableTests {
 
     // MARK: The file
 
-    private static let file = URL(filePath: #filePath).appending(path: "../../../../../../docs/DATAPATHS.md")
-        .standardized
+    private static let file = URL(filePath: #filePath).appending(
+        path: "../../../../../../docs/reference/datapaths.md"
+    )
+    .standardized
     private static let (opening, closing) = ("<!-- table: begin -->\n", "\n<!-- table: end -->")
 
     private static func place(in text: String) throws -> Range<String.Index> {

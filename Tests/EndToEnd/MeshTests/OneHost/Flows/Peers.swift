@@ -177,12 +177,13 @@ enum Peer {
         os._exit(0)
         """
 
-    /// Sends each caller the name that it was given.
+    /// Sends each caller the name that it was given, after the seconds of a second argument.
     static let saysItsName = """
-        import socket, sys
+        import socket, sys, time
         server = socket.create_server(("", 7000))
         while True:
             caller, _ = server.accept()
+            if sys.argv[2:]: time.sleep(float(sys.argv[2]))
             try: caller.sendall(sys.argv[1].encode())
             except OSError: pass
             caller.close()

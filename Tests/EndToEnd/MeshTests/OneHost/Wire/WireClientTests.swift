@@ -1,4 +1,4 @@
-// A client that was written from docs/WIRE.md, and shares no code with the mesh, against a real sidecar.
+// A client that was written from docs/internals/wire.md, and shares no code with the mesh, against a real sidecar.
 
 import Foundation
 import Testing
