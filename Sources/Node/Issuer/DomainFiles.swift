@@ -85,7 +85,10 @@ enum DomainFiles {
         try Directory.makePrivate(paths.state)
         let lock = try lock(paths)
         defer { close(lock) }
-        guard let published = try published(in: paths) else { return try makeLocal(in: paths, at: now) }
+        guard let published = try published(in: paths) else {
+            try refuseSecondDomain(in: paths)
+            return try makeLocal(in: paths, at: now)
+        }
         var domain = try read(published, in: paths, at: now)
         domain.managerKey = try OperatingKeys.key(paths.managerKeyFile)
         if let (part, problem) = domain.inconsistency {
@@ -107,6 +110,18 @@ enum DomainFiles {
             }
         }
         return domain
+    }
+
+    /// mesh-system.service gives root's domain back when it stops, which a power failure prevents.
+    private static func refuseSecondDomain(in paths: MeshPaths) throws(FileError) {
+        var shared: MeshPaths = paths
+        shared.domain = MeshPaths.systemDomain
+        guard shared.domain == paths.state + "/system", access(shared.trustDirectory, F_OK) == 0 else {
+            return
+        }
+        throw FileError(
+            shared.trustDirectory, "holds this host's domain, and mesh-system doesn't run",
+            fix: "systemctl start mesh-system; stopping it afterwards gives the domain back to root")
     }
 
     private static func read(

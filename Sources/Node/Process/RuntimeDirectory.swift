@@ -15,7 +15,7 @@ struct RuntimeDirectory {
 
     enum Outcome {
         case claimed(RuntimeDirectory)
-        /// Another node lives and answers.
+        /// Another node lives and answers, or the node of all users has this directory.
         case alreadyRunning
     }
 
@@ -25,6 +25,10 @@ struct RuntimeDirectory {
         let directory = RuntimeDirectory(paths: paths)
         // A shared node owns only its subdirectory of the runtime directory.
         if !directory.isShared {
+            // A launch may have asked for this node just before mesh-system.service took the directory over.
+            if SharedDirectory.isReached(MeshPaths.systemNodeDirectory, by: paths.nodeDirectory) {
+                return .alreadyRunning
+            }
             try Directory.makePrivate(paths.runtime, mode: directory.isSystem ? 0o755 : 0o700)
         }
         try Directory.makePrivate(paths.nodeDirectory, mode: directory.isSystem ? 0o711 : 0o700)
