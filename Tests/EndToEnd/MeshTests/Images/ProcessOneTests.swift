@@ -106,7 +106,15 @@ struct ProcessOneTests {
                   needy: {image: box, restart: always, command: [sh, -c, '[ $$$$ = 1 ] && exec busybox sleep 1000']}
                 """
             try a.mesh.write(project, to: "compose.yaml")
-            #expect(try await !site.outcome(a, ["apply"]).isSuccess)
+            // This command's result says nothing: on a busy machine a program that fails at once may count as running.
+            _ = try await site.outcome(a, ["apply"])
+            try await eventually("two programs that run, and one that has failed") {
+                let all = try JSON(parsing: try await a.mesh("ps", "--json").output)["workloads"].list
+                return all.count { $0["state"].text == "running" && $0["restarts"].number == 0 } == 2
+                    && all.contains {
+                        $0["workload"].text == "p/needy" && $0["last_end"].text == "exit code 1"
+                    }
+            }
             try await a.upgrade()
             try await site.type(a, "apply")
             try await site.type(a, "restart", "p/well")

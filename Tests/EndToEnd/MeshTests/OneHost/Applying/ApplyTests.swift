@@ -101,7 +101,9 @@ struct ApplyTests {
     @Test("what can't run is said with its reason, and costs next to nothing", arguments: Setting.one)
     func wrong(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let bad = try config(mesh, "bad", "command: [sh, -c, \"echo no luck >&2; exit 3\"]")
+            // Without a check the program would count as running where its end takes over 200 ms.
+            let bad = try config(
+                mesh, "bad", "command: [sh, -c, \"echo no luck >&2; exit 3\"]", "ready: tcp://localhost:1")
             let applied = try await mesh.host("mesh", "apply", bad)
             #expect(
                 applied.ending == .exited(1) && applied.error.contains("exit code 3: no luck"), "\(applied)")
