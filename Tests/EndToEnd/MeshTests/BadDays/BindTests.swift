@@ -20,7 +20,7 @@ struct BindTests {
 
     @Test(
         "one line at the top protects all data of a file: it is copied, moves, returns to its path, and outlives its host",
-        arguments: Starter.allCases)
+        arguments: Effort.cases(Starter.ordinary, long: .root))
     func wholeFile(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in
             let (a, b, c) = (hosts[0], hosts[1], hosts[2])

@@ -7,7 +7,7 @@ import Testing
 struct CrowdedAgentTests {
     @Test("followed logs keep neither a shell nor a copy from a host")
     func followedLogs() async throws {
-        let count = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] == nil ? 70 : 500
+        let count = Effort.isLong ? 500 : 70
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b) = (hosts[0], hosts[1])
             let site = try await DataHosts(hosts)

@@ -105,8 +105,7 @@ struct ManagerTests {
 
     @Test("certificates are renewed without the first host, under a connection that stays open")
     func renewal() async throws {
-        let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
-        let environment = ["MESH_ISSUER_SECONDS": isLong ? "60" : "30"]
+        let environment = ["MESH_ISSUER_SECONDS": Effort.isLong ? "60" : "30"]
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]
             let b = hosts[1]
@@ -126,7 +125,7 @@ struct ManagerTests {
                 [b, c].map { $0.mesh.state + "/issuer/issuer.cert" } + [
                     b.mesh.state + "/policy/placement.cert"
                 ]
-            for round in 1...(isLong ? 10 : 1) {
+            for round in 1...(Effort.isLong ? 10 : 1) {
                 let before = files.map { FileManager.default.contents(atPath: $0) }
                 try await eventually("renewal \(round): \(c.nodeLog)", within: .seconds(90)) {
                     zip(files, before).allSatisfy { FileManager.default.contents(atPath: $0) != $1 }

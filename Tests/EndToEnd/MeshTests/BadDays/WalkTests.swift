@@ -12,12 +12,14 @@ import Testing
 
 @Suite("Walks over the data of a compose file", .scheduled(.long))
 struct WalkTests {
-    /// The two walks of CI are short, since each step takes some seconds of both processors.
+    /// The usual walks are short, since each step takes some seconds of both processors.
     private static let steps: Int = ProcessInfo.processInfo.environment["MESH_WALKS"] == nil ? 5 : 12
     /// Such as `1-100`.
     private static let seeds: [Int] = {
-        let ends = (ProcessInfo.processInfo.environment["MESH_WALKS"] ?? "1-2").split(separator: "-")
-            .compactMap { Int($0) }
+        guard let range = ProcessInfo.processInfo.environment["MESH_WALKS"] else {
+            return Effort.cases(1, long: 2)
+        }
+        let ends = range.split(separator: "-").compactMap { Int($0) }
         return Array((ends.first ?? 1)...(ends.last ?? 1))
     }()
 

@@ -7,7 +7,6 @@ import Testing
 
 @Suite("Addresses of instances", .scheduled(.long, minutes: 20))
 struct ReplicaAddressTests {
-    private static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
     /// Serves its hostname.
     private static let page =
         "image: box, command: [sh, -c, 'busybox hostname >/tmp/index.html; exec busybox httpd -f -h /tmp']"
@@ -65,7 +64,7 @@ struct ReplicaAddressTests {
             #expect(try await site.apply(project(), on: a).contains("restarted") == false)
             try await site.apply(project(", environment: [A=b]"), on: a)
             for address in addresses { #expect(try await page(address) == pages[address]) }
-            if Self.isLong {
+            if Effort.isLong {
                 try await proxy(site)
                 try await clusters(site)
             }

@@ -188,9 +188,8 @@ struct VolumeTests {
             let ledger = try mesh.start(
                 ["mesh-launch", "--name", "ledger", "--image", "ledger"] + volumes + ["--", "sh", "/ledger"],
                 as: "ledger")
-            let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
             var rows = 0
-            for _ in 0..<(isLong ? 50 : 4) {
+            for _ in 0..<(Effort.isLong ? 50 : 4) {
                 try await eventually("more rows: \(ledger.error)") {
                     Ledger.acknowledged(in: out).count > rows
                 }

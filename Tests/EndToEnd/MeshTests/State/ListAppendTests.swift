@@ -8,8 +8,6 @@ import Testing
 struct ListAppendTests {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../../Conformance/ListAppend").standardized.path(percentEncoded: false)
-    /// `MESH_TEST_LONG=1`: ten minutes of random faults, in place of each fault once at the leader.
-    private static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
 
     private enum Fault: CaseIterable {
         case killState, killSidecar, killAllStates, pauseState, pauseSidecar, cut, cutInput, cutOutput
@@ -133,14 +131,15 @@ struct ListAppendTests {
         let verdict = try await with("strong") { replicas in
             for replica in replicas { try await replica.running.says("votes") }
             let end = ContinuousClock.now + .seconds(600)
-            while Self.isLong ? .now < end : count < Fault.allCases.count - 2 {
+            // A long run has ten minutes of random faults, in place of each fault once at the leader.
+            while Effort.isLong ? .now < end : count < Fault.allCases.count - 2 {
                 var victim = replicas[count % 3]
-                for replica in replicas where !Self.isLong || Bool.random() {
+                for replica in replicas where !Effort.isLong || Bool.random() {
                     if try await replica.fact("role", at: "/replace").text == "leader" { victim = replica }
                 }
                 // Within the time in which certificates are valid.
                 try victim.clock.set(["+10m", "-2m", "+20m", "+0", "-10"][count % 5])
-                let fault = Fault.allCases[Self.isLong ? .random(in: Fault.allCases.indices) : count]
+                let fault = Fault.allCases[Effort.isLong ? .random(in: Fault.allCases.indices) : count]
                 try await inflict(fault, on: victim, of: replicas)
                 count += 1
             }
@@ -159,7 +158,7 @@ struct ListAppendTests {
     func planted() throws {
         try Skip.unlessInstalled("python3")
         let test = try Process.run(
-            URL(filePath: Self.tools + "/planted.py"), arguments: [Self.isLong ? "300000" : "3000"])
+            URL(filePath: Self.tools + "/planted.py"), arguments: [Effort.isLong ? "300000" : "3000"])
         test.waitUntilExit()
         #expect(test.terminationStatus == 0)
     }

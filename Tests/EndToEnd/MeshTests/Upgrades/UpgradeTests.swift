@@ -6,8 +6,6 @@ import Testing
 
 @Suite(.scheduled(.busy))
 struct UpgradeTests {
-    /// Ten upgrades under the full load, in place of one under a light one.
-    private static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
     /// A busy machine starts sidecars slowly.
     private static let patient = ["--ready-within", "60", "--wait", "1"]
 
@@ -141,7 +139,8 @@ struct UpgradeTests {
     func domain() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]
-            let load = try UpgradeLoad(isFull: Self.isLong)
+            // A long run has ten upgrades under the full load, in place of one under a light one.
+            let load = try UpgradeLoad(isFull: Effort.isLong)
             // Hosts hear each other from the first order on.
             try await a.type("apply", try a.sleeper("idle"))
             for (host, names) in zip(hosts.dropFirst(), ["*/*", "*"]) {
@@ -161,7 +160,7 @@ struct UpgradeTests {
             #expect(outsider.ending == .exited(1) && outsider.error.contains("operator's key"), "\(outsider)")
             try await gateway(of: hosts[1], from: a, to: builds[0], load)
 
-            let rounds = Self.isLong ? 10 : 1
+            let rounds = Effort.isLong ? 10 : 1
             for round in 0..<rounds {
                 _ = try await upgrade(from: a, [builds[round % 2]])
                 try await load.goesOn()

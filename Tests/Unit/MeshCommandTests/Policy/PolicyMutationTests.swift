@@ -8,7 +8,7 @@ import Testing
 @Suite struct PolicyMutationTests {
     /// `make fuzz` sets other numbers; a failure is found again by its seed. A file takes a hundred times
     /// as long as a message.
-    private static let rounds = number("MESH_FUZZ_ROUNDS").map { $0 / 100 } ?? 1_000
+    private static let rounds = number("MESH_FUZZ_ROUNDS").map { max(2_000, $0 / 100) } ?? 1_000
     private static let seed = number("MESH_FUZZ_SEED") ?? 2026
 
     private static func number(_ variable: String) -> Int? {

@@ -7,9 +7,8 @@ import Testing
 @Suite(.scheduled)
 struct RenewalTests {
     /// With `make test-long`, 1,000 renewals and 10 rotations.
-    private static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
-    private static let rotations = isLong ? 10 : 2
-    private static let orders = isLong ? 100 : 4
+    private static let rotations = Effort.isLong ? 10 : 2
+    private static let orders = Effort.isLong ? 100 : 4
 
     @Test(
         "no flow notices renewals, rotations of the root and a killed node; another node is started",
@@ -28,7 +27,7 @@ struct RenewalTests {
             for running in [server, client] {
                 let identity = try await running.identity()
                 #expect(identity["bundle"].number == 1 + 2 * Self.rotations, "\(identity)")
-                let wanted = Self.isLong ? 500 : 6 * Self.rotations
+                let wanted = Effort.isLong ? 500 : 6 * Self.rotations
                 try await eventually("\(wanted) renewals of \(running.name)") {
                     (try await running.identity()["renewals"].number ?? 0) >= wanted
                 }
@@ -42,7 +41,7 @@ struct RenewalTests {
     private func renew(_ mesh: Mesh) async throws {
         for _ in 0..<Self.orders {
             for name in ["server", "client"] { try await mesh.order("identity", "renew", name) }
-            guard Self.isLong else { return }
+            guard Effort.isLong else { return }
         }
     }
 

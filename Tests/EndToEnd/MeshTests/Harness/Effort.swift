@@ -1,0 +1,12 @@
+// The size of a run: `make test-all` has to end within an hour on two cores, and `make test-long` may take any time.
+
+import Foundation
+
+enum Effort {
+    static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
+
+    /// The cases of an expensive test. Only a long run takes the others, which repeat the same steps in other settings.
+    static func cases<Case>(_ usual: Case, long others: Case...) -> [Case] {
+        isLong ? [usual] + others : [usual]
+    }
+}
