@@ -13,7 +13,7 @@ on() {
     shift
     ip netns exec "$name-$host" env -i HOME="$folder" PATH="$bin:/usr/bin:/bin:/usr/sbin:/sbin" \
         MESH_RUNTIME_DIR="$folder/$host/run" MESH_STATE_DIR="$folder/$host/state" \
-        MESH_CONFIG_DIR="$folder/$host/config" timeout 600 "$@"
+        MESH_CONFIG_DIR="$folder/$host/config" MESH_CACHE_DIR="$folder/$host/cache" timeout 600 "$@"
 }
 
 clean() {

@@ -83,6 +83,7 @@ class Mesh:
             "MESH_RUNTIME_DIR": f"{folder}/run",
             "MESH_STATE_DIR": f"{folder}/state",
             "MESH_CONFIG_DIR": f"{folder}/config",
+            "MESH_CACHE_DIR": f"{folder}/cache",
         }
 
     def configuration(self, name, datapath, command, calls=(), serves=(), accepts=(), more=""):

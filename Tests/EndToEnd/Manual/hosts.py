@@ -22,6 +22,7 @@ STATE = HOME + "/.local/state/mesh"
 VARIABLES = [
     f"HOME={HOME}", f"PATH={HOME}/.local/bin:/mnt/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "TERM=xterm",
     "MESH_RUNTIME_DIR=/run/mesh", f"MESH_STATE_DIR={STATE}", f"MESH_CONFIG_DIR={HOME}/.config/mesh",
+    f"MESH_CACHE_DIR={HOME}/.cache/mesh",
 ]
 # As the host's first process, bash collects the daemons that have ended.
 BOOT = r"""
