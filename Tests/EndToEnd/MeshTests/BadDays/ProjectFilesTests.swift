@@ -41,7 +41,7 @@ struct ProjectFilesTests {
 
     @Test(
         "the first host burns with the only checkout, and the screen of another leads to pages, data and files",
-        arguments: Effort.cases(Starter.root, long: .ordinary))
+        arguments: [Starter.root, .ordinary])
     func burnt(starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in
             let (a, b) = (hosts[0], hosts[1])

@@ -1,4 +1,4 @@
-// The size of a run: `make test-all` has to end within an hour on two cores, and `make test-long` may take any time.
+// The size of a run: CI has a time limit, and `make test-long` may take any time.
 
 import Foundation
 

@@ -87,9 +87,7 @@ struct ComposeTests {
         """
     }
 
-    @Test(
-        "python with redis and postgres comes up in its order, and answers",
-        arguments: Effort.cases(Setting(.veth, .ordinary), long: Setting(.slirp, .root)))
+    @Test("python with redis and postgres comes up in its order, and answers", arguments: Setting.pairs)
     func shop(_ setting: Setting) async throws {
         try Skip.unlessInstalled("python3", "redis-server", "curl", "\(Installed.postgres)/bin/postgres")
         try await Mesh.with(setting) { mesh in

@@ -62,9 +62,7 @@ struct ComposeWebTests {
         """
     }
 
-    @Test(
-        "PHP with MariaDB answers behind Caddy, with a certificate",
-        arguments: Effort.cases(Setting(.slirp, .root), long: Setting(.veth, .ordinary)))
+    @Test("PHP with MariaDB answers behind Caddy, with a certificate", arguments: Setting.pairs)
     func shop(_ setting: Setting) async throws {
         try Skip.unlessInstalled("php", "caddy", "mariadbd", "mariadb", "curl")
         try await Mesh.with(setting) { mesh in
