@@ -30,6 +30,8 @@ FAULTS = (
     Fault(("backlog",), ("calls all+clean/prefix+error", "serve error")),
     # A steady sender isn't heard after its callee's restart.
     Fault(("udp-steady",), ("hear late", "hear hang")),
+    # Some clients that start before the server's bind never get an answer.
+    Fault(("udp-early",), ("ask_early some unanswered",)),
 )
 
 

@@ -70,7 +70,9 @@ class UDPSteps(ProcessSteps):
 
     def burst(self, count: int) -> None:
         for _ in range(count):
-            self.socket.send(BURST)
+            # A server may leave at the first datagram, and timing decides whether a later one is refused.
+            with contextlib.suppress(ConnectionRefusedError):
+                self.socket.send(BURST)
 
     def gather(self, count: int) -> None:
         self.socket.settimeout(ANSWER_TIMEOUT)
