@@ -49,6 +49,9 @@ package enum Launcher {
         if arguments.action == .printConfiguration {
             try ConfigurationCache.printAsYAML(configuration, programs: programs)
         }
+        for warning in configuration.egressWarnings {
+            StandardStreams.printError("warning: \(warning.error)")
+        }
         // Before the sidecar, which is limited by nothing.
         let limited = arguments.action == .launch ? LimitedGroup.make(configuration) : nil
         defer { limited?.remove() }

@@ -85,7 +85,7 @@ struct Mesh: ParsableCommand {
             Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,
             HostsCommand.self, PolicyCommand.self, StateCommand.self, ImageCommand.self, VolumeCommand.self,
             Top.self, Page.self, History.self, AlertsCommand.self, Metrics.self, RecordsCommand.self,
-            BundleCommand.self, Version.self,
+            BundleCommand.self, SocketCommand.self, Version.self,
             Flows.self, Edges.self, Explain.self, Ping.self, Forward.self, SiteCommand.self, Tap.self,
             Trace.self, Whois.self, DrillCommand.self,
             Upgrade.self, Eject.self, Config.self, Reload.self, Shutdown.self, Trust.self,

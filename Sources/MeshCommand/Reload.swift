@@ -38,8 +38,8 @@ struct Reload: Command {
     func answer() throws -> CommandOutput {
         let instances = try instances()
         // All are compiled before the first is told: a wrong file must not reach half of them.
-        var bodies: [[UInt8]] = []
-        for instance in instances { bodies.append(try configuration(for: instance).encoded()) }
+        let configurations: [WorkloadConfiguration] = try instances.map { try configuration(for: $0) }
+        let bodies: [[UInt8]] = configurations.map { $0.encoded() }
         let results = AdminClient.ask(zip(instances, bodies).map { ($0.socket, .post("/reload", $1)) })
         var outcomes = Outcomes(json: options.json)
         for (instance, result) in zip(instances, results) {
@@ -60,7 +60,11 @@ struct Reload: Command {
                     instance, failure.description, fix: "the old configuration stays; see mesh status")
             }
         }
-        return outcomes.answer
+        var answer: CommandOutput = outcomes.answer
+        let warnings: Set<String> = Set(
+            configurations.flatMap(\.egressWarnings).map { "mesh: warning: \($0.error)" })
+        answer.warning += warnings.sorted().map { Table.visible($0) + "\n" }.joined()
+        return answer
     }
 
     /// A service manager knows the file, and not what the workload in it is called.

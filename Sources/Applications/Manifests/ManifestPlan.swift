@@ -200,7 +200,7 @@ package struct ManifestPlan {
         let published = services.publications(policies, freePort)
         workloads += services.relays.map { $0.workload(relay) }
         let ingress = IngressSites(services.routes, objects)
-        findings += ingress.findings
+        findings += policies.findings + ingress.findings
         let members = services.callees.map(\.member)
         var refused: Set<WorkloadName> = []
         for index in workloads.indices {

@@ -32,6 +32,21 @@ extension NetworkPolicies {
                 "egress", "to", types?.contains("Egress") ?? (spec?["egress"]?.items.isEmpty == false)))
     }
 
+    /// A finding for each IPv6 block in a policy's egress rules.
+    static func ipv6Findings(in object: ManifestObject) -> [ComposeFinding] {
+        let rules: [ComposeValue] = object.spec?["egress"]?.items ?? []
+        let peers: [ComposeValue] = rules.flatMap { $0["to"]?.items ?? [] }
+        return peers.compactMap { (peer: ComposeValue) -> ComposeFinding? in
+            guard let value = peer["ipBlock"]?["cidr"], let text = value.text,
+                let network = try? IPNetwork(parsing: text), network.address.isV6
+            else { return nil }
+            return ComposeFinding(
+                file: value.source.path, line: value.line, key: object.title,
+                fate: .otherwise(
+                    "egress to \(network) has no effect, since only IPv4 leaves the mesh; add an IPv4 block"))
+        }
+    }
+
     private static func peer(_ value: ComposeValue) throws(FileNote) -> Peer {
         if let block = value["ipBlock"] {
             var networks = [try network(block["cidr"], block)]

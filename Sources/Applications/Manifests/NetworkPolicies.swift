@@ -72,11 +72,17 @@ struct NetworkPolicies {
     typealias Numbers = Set<UInt16>?
 
     private(set) var policies: [Policy] = []
+    /// The IPv6 blocks of egress rules, which have no effect.
+    private(set) var findings: [ComposeFinding] = []
     private let labels: (String) -> [String: String]
 
     init(_ objects: ManifestObjects) throws(FileNote) {
         labels = objects.labels(ofNamespace:)
-        for object in objects.all(.networkPolicy) { policies.append(try NetworkPolicies.policy(object)) }
+        for object in objects.all(.networkPolicy) {
+            let policy: Policy = try NetworkPolicies.policy(object)
+            policies.append(policy)
+            if policy.egress != nil { findings += NetworkPolicies.ipv6Findings(in: object) }
+        }
     }
 
     // MARK: Callers

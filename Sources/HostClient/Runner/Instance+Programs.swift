@@ -41,5 +41,5 @@ extension Instance {
     }
 
     /// A name that means this instance alone.
-    var title: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
+    package var title: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
 }

@@ -34,7 +34,8 @@ package struct HostReports {
             let name = query.name ?? ""
             let found = try instances(nil).filter { $0.isCalled(name) }
             return .object([
-                "ends": .list(HostReports.told(by: found)), "ended": .list(lastRights(of: name)),
+                "ends": .list(HostReports.told(by: found)),
+                "ended": .list(lastRights(of: name).map { .text($0.hex) }),
             ])
         case .logs, .watch, .top, .exec, .run, .upgrade: throw HostMessage.unexpected
         }
@@ -117,19 +118,26 @@ package struct HostReports {
             }
         }
         for instance in try self.instances(nil, among: running) { refusals.count(instance) }
+        var configurations: [WorkloadConfiguration] = instances.compactMap(\.configuration)
+        // A program without a way out has often ended before its user asks why.
+        if let name, instances.isEmpty {
+            configurations = lastRights(of: name).compactMap { try? WorkloadConfiguration(canonical: $0) }
+        }
+        let egress: [EgressProblem] = EgressProblem.all(in: configurations)
         return .object([
             "known": .bool(!files.isEmpty || !instances.isEmpty),
             "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
             "states": .list(instances.compactMap(\.troubleJSON)),
-            "text": .text(instances.map(\.toldTrouble).joined()),
+            "egress": .list(egress.map(\.json)),
+            "text": .text(instances.map(\.toldTrouble).joined() + egress.map(\.text).joined()),
         ])
     }
 
-    private func lastRights(of name: String) -> [JSON] {
+    private func lastRights(of name: String) -> [[UInt8]] {
         let workloads = Set(
             StoredRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
         return workloads.sorted().compactMap { workload in
-            (try? FileContent.read(paths.rightsFile(workload), atMost: 1 << 20)).map { .text($0.hex) }
+            try? FileContent.read(paths.rightsFile(workload), atMost: 1 << 20)
         }
     }
 

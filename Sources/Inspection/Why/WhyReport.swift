@@ -44,6 +44,9 @@ package struct WhyReport {
                 [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
             let troubles = reports.flatMap { host, report in report["states"].list.map { $0.from(host) } }
             if !troubles.isEmpty { members.append(.init(key: "states", value: .list(troubles))) }
+            let egress: [JSON] = reports.flatMap { host, report in report["egress"].list.map { $0.from(host) }
+            }
+            if !egress.isEmpty { members.append(.init(key: "egress", value: .list(egress))) }
             return view.completing(CommandOutput(text: "\(JSON.object(members))\n"))
         }
         let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())

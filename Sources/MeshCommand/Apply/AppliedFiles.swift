@@ -25,10 +25,12 @@ struct AppliedFiles {
     private(set) var manifests: AppliedManifests?
 
     private(set) var alerts: AppliedAlerts?
-    /// Copies, backups and takeovers that miss some data; see `noteIgnoredSettings`.
+    /// Copies, backups and takeovers that miss some data, and lines of `egress` without effect; see `noteIgnoredSettings`.
     private(set) var gaps: [FileNote] = []
 
     private(set) var mounts = AppliedMounts()
+    /// The line numbers of `egress` in each of mesh's own config files.
+    private var egressLines: [String: [Int]] = [:]
     private var dataWarnings: [String] = []
     private let trustDomain: String?
     /// Nil where the programs are another host's.
@@ -213,7 +215,9 @@ struct AppliedFiles {
         return first?.hasPrefix("mesh:") == true && ConfigurationKind(bytes) == .workload
     }
 
-    private func workload(_ bytes: [UInt8], _ path: String, _ directory: String) throws -> AppliedWorkload {
+    private mutating func workload(_ bytes: [UInt8], _ path: String, _ directory: String) throws
+        -> AppliedWorkload
+    {
         guard ConfigurationKind(bytes) != .policy else {
             throw CommandError("\(path) is a policy", fix: "use mesh policy apply \(path)", exitCode: 2)
         }
@@ -232,6 +236,7 @@ struct AppliedFiles {
         }
         var workload = AppliedWorkload(compiled.configuration, source: path, directory: directory)
         workload.notes = compiled.notes
+        egressLines[path] = compiled.egressLines
         workload.isUnchecked = compiled.keys.contains("health") && compiled.configuration.health == nil
         return workload
     }
@@ -310,6 +315,11 @@ struct AppliedFiles {
             gaps += own.map {
                 FileNote(
                     workload.compose?.line ?? 1, $0, file: workload.compose?.file ?? workload.spec.source)
+            }
+            for (entry, error) in workload.configuration.egressWarnings {
+                let line: Int? =
+                    egressLines[workload.spec.source]?.dropFirst(entry).first ?? workload.compose?.line
+                gaps.append(FileNote(line ?? 1, error, file: workload.compose?.file ?? workload.spec.source))
             }
             let all = own + (workload.spec.source == compose?.source ? misplaced : [])
             workloads[index].spec.ignoredSettings = Array(all.prefix(IgnoredSettings.maximum))

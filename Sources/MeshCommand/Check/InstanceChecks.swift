@@ -13,9 +13,15 @@ enum InstanceChecks {
             if instances.isEmpty { return [.ok("workloads", "none runs")] }
             return instances.flatMap {
                 [certificate($0), peers($0)] + state($0) + lossyLinks($0) + zombies($0) + callersAddresses($0)
-            }
+            } + egress(instances)
         } catch {
             return [.bad("workloads", error.what, fix: error.fix)]
+        }
+    }
+
+    private static func egress(_ instances: [Instance]) -> [Finding] {
+        EgressProblem.all(in: instances.compactMap(\.configuration)).map {
+            .note("egress", $0.summary, fix: $0.error.fix)
         }
     }
 

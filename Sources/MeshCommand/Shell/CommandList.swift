@@ -29,7 +29,7 @@ enum CommandList {
           volume              List, copy, move, back up and restore volumes.
 
         MORE:
-          watch:    top page history alerts metrics records bundle version
+          watch:    top page history alerts metrics records bundle socket version
           network:  flows edges explain ping forward site tap trace whois drill
           setup:    upgrade eject config reload shutdown trust identity node completion
           compose:  up down start pull build cp

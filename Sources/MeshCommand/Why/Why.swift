@@ -8,7 +8,7 @@ struct Why: Command {
     static let configuration = CommandConfiguration(
         commandName: "why", abstract: "List recent refusals, each with the line that would allow it.",
         discussion: """
-            Problems of a strong state come first. \
+            Problems of a strong state, and lines of egress that can't work, come first. \
             For a workload of the domain it also prints each host's reason for running it or not. \
             Refusals come from the records, so they include ended programs. A repeated refusal is listed \
             once, with its count. In a domain all hosts are asked.

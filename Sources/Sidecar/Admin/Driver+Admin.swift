@@ -13,46 +13,29 @@ import Workloads
 
 extension Driver {
     func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {
-        switch (request.method, request.path) {
-        case (.post, "/ping"): ping(request.body, answer)
-        case (.post, "/ping/large"): pingLarge(request.body, answer)
-        case (.post, "/drill"): startDrill(request.body, answer)
-        case (.get, "/replace"): describeReplacement(answer)
-        case (.post, "/replace"): answer(replace(request.body))
-        default: answer(respond(to: request))
-        }
-    }
-
-    private func respond(to request: AdminRequest) -> AdminResponse {
-        switch (request.method, request.path) {
-        case (.get, "/live"): return .text(200, "live")
-        case (.get, "/ready"):
-            return stage == .ready && isCertified ? .text(200, "ready") : .text(503, "not ready")
-        case (.get, "/metrics"):
-            return AdminResponse(
-                status: 200, contentType: MetricsText.contentType, body: Array(metricsText().utf8))
-        case (.get, "/flows"): return flowsAnswer()
-        case (.get, "/config"): return configurationAnswer()
-        case (.get, "/status"): return statusAnswer()
-        case (.get, "/identity"): return identityAnswer()
-        case (.post, "/renew"): return renewAnswer()
-        case (.get, "/certificates"): return certificatesAnswer()
-        case (.post, "/reload"): return reload(request.body)
-        case (.post, "/readiness"): return takeReadiness(request.body)
-        case (.post, "/cut"): return cutCalls(request.body)
-        case (.post, "/shutdown"): return shutDown()
-        case (.get, "/reload"), (.get, "/shutdown"), (.get, "/renew"), (.get, "/ping"), (.get, "/drill"),
-            (.get, "/readiness"), (.get, "/ping/large"), (.get, "/cut"):
-            return .text(405, "\(request.path) takes POST")
-        case (.post, "/live"), (.post, "/ready"), (.post, "/metrics"), (.post, "/flows"),
-            (.post, "/config"), (.post, "/status"), (.post, "/identity"), (.post, "/certificates"):
-            return .text(405, "\(request.path) takes GET")
-        default:
-            return .text(
-                404,
-                "\(request.path) isn't here; there are GET /live /ready /metrics /flows /config /status "
-                    + "/identity /certificates and POST /reload /renew /shutdown /ping /drill /readiness /replace /cut"
-            )
+        guard let route = AdminRoute(request) else { return answer(AdminRoute.refusal(of: request)) }
+        switch route {
+        case .live: answer(.text(200, "live"))
+        case .ready: answer(stage == .ready && isCertified ? .text(200, "ready") : .text(503, "not ready"))
+        case .metrics:
+            answer(
+                AdminResponse(
+                    status: 200, contentType: MetricsText.contentType, body: Array(metricsText().utf8)))
+        case .flows: answer(flowsAnswer())
+        case .configuration: answer(configurationAnswer())
+        case .status: answer(statusAnswer())
+        case .identity: answer(identityAnswer())
+        case .certificates: answer(certificatesAnswer())
+        case .describeReplacement: describeReplacement(answer)
+        case .reload: answer(reload(request.body))
+        case .renew: answer(renewAnswer())
+        case .shutdown: answer(shutDown())
+        case .ping: ping(request.body, answer)
+        case .pingLarge: pingLarge(request.body, answer)
+        case .drill: startDrill(request.body, answer)
+        case .readiness: answer(takeReadiness(request.body))
+        case .replace: answer(replace(request.body))
+        case .cut: answer(cutCalls(request.body))
         }
     }
 

@@ -26,7 +26,7 @@ extension Driver {
         case .persistPolicy(let bytes): keep(policy: bytes)
         case .tellNode(let message): topics.tell(message)
         case .answer(let query, let answer): reply(query, answer)
-        case .lookUp(let host): resolver.lookUp(host) { [unowned self] in feed(.lookedUp(host, $0)) }
+        case .lookUp(let host): lookUp(host)
         case .listen(let address, let port): listen(address, port)
         case .unlisten(let address, let port): unlisten(address, port)
         case .dial(let link, let target): dial(link, target)
@@ -81,9 +81,22 @@ extension Driver {
         }
     }
 
+    private func lookUp(_ host: String) {
+        resolver.lookUp(host, usesSearchList: core.usesSearchList(for: host)) { [unowned self] in
+            feed(.lookedUp(host, $0))
+        }
+    }
+
     private func reply(_ query: QueryID, _ answer: NameAnswer) {
-        guard case .relay(let name, let type) = answer else { return names.answer(query, answer) }
-        resolver.records(of: name, type: type) { [unowned self] in names.answer(query, $0) }
+        switch answer {
+        case .relay(let name, let type):
+            resolver.records(of: name, type: type) { [unowned self] in names.answer(query, $0) }
+        case .reverse(let address, let name, let type, let scopes):
+            resolver.records(of: address, name: name, type: type, in: scopes) { [unowned self] in
+                names.answer(query, $0)
+            }
+        default: names.answer(query, answer)
+        }
     }
 
     private func send(_ frame: ControlFrame, on link: LinkID) {

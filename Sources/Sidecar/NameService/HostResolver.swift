@@ -1,4 +1,4 @@
-// The host's own resolver, for the names that `egress` lists.
+// The host's own resolver, for the names and addresses that `egress` allows.
 
 import CLinuxShims
 import Glibc
@@ -15,6 +15,8 @@ final class HostResolver {
     enum Records: Sendable {
         /// Their whole response.
         case response([UInt8])
+        /// The name that /etc/hosts has for an address.
+        case hostName(String)
         case noSuchName
         case noData
         case failure
@@ -27,8 +29,16 @@ final class HostResolver {
     init(loop: any EventLoop) { self.loop = loop }
 
     /// Calls back on the event loop, with IPv4 addresses.
-    func lookUp(_ host: String, completion: @escaping (NameLookup) -> Void) {
-        ask({ HostResolver.addresses(of: host) }, orElse: .failure, completion)
+    func lookUp(_ host: String, usesSearchList: Bool = true, completion: @escaping (NameLookup) -> Void) {
+        ask({ HostResolver.addresses(of: host, usesSearchList) }, orElse: .failure, completion)
+    }
+
+    /// Looks up the reverse name of an address, if the kernel finds the address in one of `scopes`.
+    func records(
+        of address: IPAddress, name: String, type: UInt16, in scopes: Set<AddressScope>,
+        completion: @escaping (Records) -> Void
+    ) {
+        ask({ HostResolver.records(of: address, name, type, scopes) }, orElse: .failure, completion)
     }
 
     func records(of name: String, type: UInt16, completion: @escaping (Records) -> Void) {
@@ -80,20 +90,34 @@ final class HostResolver {
         if code != 0 { work.takeRetainedValue().run(false) }
     }
 
-    private static func addresses(of host: String) -> NameLookup {
-        do {
-            var found: [IPAddress] = []
-            for entry in try ResolvedAddress.all(of: host, family: AF_INET) {
-                if let address = entry.endpoint?.address, !found.contains(address) { found.append(address) }
-            }
-            return .addresses(found)
-        } catch {
-            switch error.code {
-            case EAI_NONAME: return .noSuchName
-            // glibc's codes for a name that has no address, or none of this family.
-            case -5, -9: return .addresses([])
-            default: return .failure
-            }
+    private static var hostsFile: HostsFile {
+        HostsFile(FileBytes.read("/etc/hosts", limit: Limits.smallFileBytesMaximum) ?? [])
+    }
+
+    private static func addresses(of host: String, _ usesSearchList: Bool) -> NameLookup {
+        // A final dot turns the search list off, but the C library then doesn't find the name in /etc/hosts.
+        NameLookup(resolving: usesSearchList || hostsFile.contains(host) ? host : host + ".")
+    }
+
+    private static func records(
+        of address: IPAddress, _ name: String, _ type: UInt16, _ scopes: Set<AddressScope>
+    ) -> Records {
+        guard let scope = scope(of: address) else { return .failure }
+        guard scopes.contains(scope) else { return .noSuchName }
+        if type == DNSQuestion.Kind.ptr.rawValue, let known = hostsFile.name(of: address) {
+            return .hostName(known)
+        }
+        return records(of: name, type)
+    }
+
+    /// Asks the kernel as the user-space stack does for a flow, which sends nothing. Nil if the kernel can't be asked.
+    private static func scope(of address: IPAddress) -> AddressScope? {
+        guard let number = address.v4 else { return .elsewhere }
+        switch mesh_address_place(number.bigEndian) {
+        case Int32(MESH_PLACE_HOST): return .host
+        case Int32(MESH_PLACE_LINK): return .link
+        case Int32(MESH_PLACE_ELSEWHERE): return .elsewhere
+        default: return nil
         }
     }
 

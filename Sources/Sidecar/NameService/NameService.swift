@@ -188,11 +188,12 @@ final class NameService {
             switch answer {
             case .address(let address): question.answer(addresses: [address])
             case .addresses(let addresses): question.answer(addresses: addresses)
+            case .aliased(let aliases, let addresses): question.answer(aliases: aliases, addresses: addresses)
             case .pointer(let name): question.answer(pointer: name)
             case .services(let places): question.answer(services: places)
             case .noData: question.answer(code: DNSCode.noError)
             case .nameError: question.answer(code: DNSCode.nameError)
-            case .serverFailure, .relay: question.answer(code: DNSCode.serverFailure)
+            case .serverFailure, .relay, .reverse: question.answer(code: DNSCode.serverFailure)
             }
         finish(waiting, message)
     }
@@ -203,6 +204,7 @@ final class NameService {
         let question = waiting.question
         let relayed: [UInt8]? =
             switch records {
+            case .hostName(let name): question.answer(pointer: name)
             case .response(let response): question.answer(relaying: response)
             case .noData: question.answer(code: DNSCode.noError)
             case .noSuchName: question.answer(code: DNSCode.nameError)

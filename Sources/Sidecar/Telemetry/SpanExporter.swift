@@ -116,7 +116,7 @@ final class SpanExporter {
             return completion(literal)
         }
         HostResolver(loop: loop).lookUp(endpoint.host) { [port = Int(endpoint.port)] result in
-            guard case .addresses(let addresses) = result else { return completion(nil) }
+            guard case .addresses(let addresses, _) = result else { return completion(nil) }
             completion(addresses.first.flatMap { try? SocketAddress(ipAddress: $0.description, port: port) })
         }
     }

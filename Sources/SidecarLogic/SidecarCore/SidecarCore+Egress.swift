@@ -28,13 +28,35 @@ extension SidecarCore {
         }
     }
 
+    /// Whether an address is in one of the mesh's ranges, as this workload sees them.
+    func isInMesh(_ address: IPAddress) -> Bool {
+        address.isIPv4 ? ranges.contains(address) : addresses?.v4(of: address) != nil
+    }
+
+    /// The answer to a query for the reverse name of an outside address.
+    func reverseAnswer(_ question: NameQuestion, about address: IPAddress) -> NameAnswer {
+        let scopes: Set<AddressScope> = egress.reverseScopes(of: address, at: now.monotonic)
+        guard !scopes.isEmpty else { return .nameError }
+        // Relayed records aren't filtered, so an address record could lead into the mesh.
+        guard question.kind != .a, question.kind != .aaaa, question.isOfRecords else { return .noData }
+        return .reverse(address, name: question.name, type: question.type, scopes: scopes)
+    }
+
+    /// Whether the host's search list applies to the name of a `lookUp` effect.
+    package func usesSearchList(for host: String) -> Bool {
+        // The workload's resolver never sees the target of an entry of `names`, and so can't complete it.
+        egress.usesSearchList(for: host) || configuration.names.contains { $0.target == .host(host) }
+    }
+
     /// The host's resolver answered for a name that `egress` permits. The allow-list grows before the
     /// workload learns the address.
     mutating func lookedUp(_ host: String, _ result: NameLookup) {
         let (waiting, addresses) = egressNames.ended(host, result)
         egress.dropExpired(at: now.monotonic)
+        // The owner of an outside name must not direct the program to a callee or to its state.
+        let outside: [IPAddress] = addresses.filter { !isInMesh($0) }
         let (usable, grants) = egress.resolved(
-            host, addresses, until: now.monotonic + Limits.egressAddressKept)
+            host, outside, until: now.monotonic + Limits.egressAddressKept)
         if mayLeave {
             for range in grants { allow(range, until: egress.grants[range]?.until) }
         }
@@ -46,14 +68,17 @@ extension SidecarCore {
         if egress.isListed(host) {
             tellOfInward(host, inward)
         } else if egress.isPublic, usable.isEmpty {
-            refused(host, leadingTo: inward.first)
+            // Block lists answer with loopback addresses and 0.0.0.0, which no line of `egress` could allow.
+            refused(host, leadingTo: inward.first { !$0.isLoopback && $0.v4 != 0 })
         }
         for question in waiting {
             let answer: NameAnswer =
                 switch result {
                 case .failure: .serverFailure
                 case .noSuchName: .nameError
-                case .addresses: usable.isEmpty || question.wantsV6 ? .noData : .addresses(usable)
+                case .addresses where question.wantsV6: .noData
+                case .addresses(_, let aliases):
+                    egress.answer(for: host, addresses: outside, reachable: usable, aliases: aliases)
                 }
             effects.append(.answer(question.query, answer))
         }

@@ -27,6 +27,8 @@ extension SidecarCore {
             asked(query, question, about: name, .instance(label, otherwise: nil))
         case .meshOther:
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
+        case .reverse(let address) where !isInMesh(address):
+            effects.append(.answer(query, reverseAnswer(question, about: address)))
         case .reverse(let address):
             guard question.kind == .ptr else { return effects.append(.answer(query, .noData)) }
             if configuration.hasState, address == ranges.own.state.address {

@@ -10,10 +10,24 @@ import Primitives
 /// The answer of the host's resolver for a name.
 package enum NameLookup: Hashable, Sendable {
     /// Empty if the name exists but has no address.
-    case addresses([IPAddress])
+    /// `aliases` are the targets of the name's chain of CNAME records, in order.
+    case addresses([IPAddress], aliases: [String] = [])
     case noSuchName
     /// No answer, or one that says nothing of the name: it may be had later.
     case failure
+
+    /// The chain of CNAME records that leads from `host` to its canonical name, without `host`.
+    ///
+    /// - Parameter names: the aliases of a host entry, and then its canonical name.
+    package static func aliases(of host: String, among names: [String]) -> [String] {
+        func plain(_ name: String) -> String {
+            (name.hasSuffix(".") ? String(name.dropLast()) : name).lowercased()
+        }
+        let chain: [String] = names.map(plain)
+        // A name that the search list has completed isn't in the chain.
+        guard let index = chain.lastIndex(of: plain(host)) else { return chain }
+        return Array(chain[(index + 1)...])
+    }
 }
 
 package struct EgressNames: Sendable {
@@ -66,7 +80,7 @@ package struct EgressNames: Sendable {
         name.waiting = []
         name.isBeingLookedUp = false
         switch result {
-        case .addresses(let addresses): name.addresses = addresses
+        case .addresses(let addresses, _): name.addresses = addresses
         case .noSuchName: name.addresses = []
         case .failure: break
         }

@@ -1,8 +1,8 @@
 // The allowed destinations outside the mesh: the addresses that our own resolver returned for the names that `egress`
 // lists, and addresses and networks that it lists literally. Nothing else.
 //
-// A name's owner chooses its addresses, so answers that point inward (this host, its links, private ranges) are
-// dropped: whoever controls `updates.example` must not reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be
+// A name's owner chooses its addresses, so answers that point inward (this host, its links, private ranges) allow
+// nothing: whoever controls `updates.example` must not reach 127.0.0.1 or 10.0.0.1 through it. Such an address must be
 // listed literally.
 
 import Identity
@@ -81,7 +81,7 @@ package struct EgressPolicy: Sendable {
         return grant(for: Endpoint(address, port), at: scope)?.line
     }
 
-    /// Takes a resolver's answer over; returns the addresses that may be passed on, and what is allowed
+    /// Takes a resolver's answer over; returns the addresses that may be reached, and what is allowed
     /// by them. Those of a name that isn't listed are open by `public`, or by a line of their own.
     package mutating func resolved(
         _ host: String, _ addresses: [IPAddress], until: MonotonicTime
@@ -165,7 +165,7 @@ package struct EgressPolicy: Sendable {
 
 extension IPAddress {
     /// Loopback, unspecified, link-local, private, shared, multicast, benchmark (the mesh's own) and
-    /// reserved ranges: never taken from a name's answer.
+    /// reserved ranges: a name's answer never allows them.
     package var pointsInward: Bool {
         guard let number = v4 else { return pointsInwardV6 }
         let ranges: [(UInt32, UInt32)] = [

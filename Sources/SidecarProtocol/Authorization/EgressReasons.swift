@@ -1,36 +1,8 @@
-// Lines of `egress` that can't have an effect, and why. They are reported and not refused at a launch, which the other
-// lines may well serve.
+// Explains why a name's address is closed, and why a flow was refused.
 
 import Identity
 import Primitives
 import Workloads
-
-extension WorkloadConfiguration.Egress {
-    /// Why nothing can ever be reached by this line; nil where something may be.
-    package var futility: ConfigurationError? {
-        guard let host else { return nil }
-        guard !NetworkLiteral.isOfHostItself(host) else {
-            return ConfigurationError(
-                "egress names \(spelling), and in a workload \(host) is the workload itself",
-                fix: "run the server on this host as a workload and name that in calls, or let it listen on "
-                    + "an address of the host's network and list that one")
-        }
-        if NetworkLiteral.isIPv6(host) {
-            return ConfigurationError(
-                "egress names \(spelling), and only IPv4 leaves the mesh",
-                fix: "list the host's name, or its IPv4 address")
-        }
-        guard let number = IPAddress(parsing: host)?.v4 else { return nil }
-        let address = IPv4Address(number: number)
-        if MeshRange.original.contains(address) {
-            return ConfigurationError(
-                "egress names \(spelling), an address inside the mesh", fix: "name the workload in calls")
-        }
-        guard AddressReach(address) == .never else { return nil }
-        return ConfigurationError(
-            "egress names \(spelling), which is no host's address", fix: "list the host's own address")
-    }
-}
 
 extension EgressPolicy {
     /// Advice for a name that this host resolves to inward addresses. Empty if the configuration lists the address, too.

@@ -151,8 +151,8 @@ extension ConfigurationKey {
             Where the program may go outside the mesh: names, IPv4 addresses, networks (`10.0.0.0/8:5432`), `lan` (the \
             private networks that the host is in) or `public` (everything but the host itself, its links and private \
             addresses). A port or a range follows the colon, `8000-8100`; without it, all are open. A name never \
-            leads to a private address, and a network never to the host itself: list such an address. `localhost` is the \
-            workload's own.
+            opens a private address, and a network never the host itself: list such an address. `localhost` is the \
+            workload's own. An IPv6 address has no effect, and gets a warning.
             """,
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try WorkloadConfiguration.Egress(parsing: text) }),

@@ -118,6 +118,29 @@ extension DNSQuestion {
         return response(code: DNSCode.noError, records: records)
     }
 
+    /// - Parameter aliases: valid host names, at most `Limits.dnsAliasesMaximum`. The last is the canonical name.
+    package func answer(aliases: [String], addresses: [IPAddress]) -> [UInt8] {
+        let timeToLive: UInt32 = DNSQuestion.timeToLiveSeconds
+        var records: [[UInt8]] = []
+        var owner: Int = 12
+        var end: Int = 12 + section.count
+        for alias in aliases {
+            let name: [UInt8] = DNSQuestion.spelled(alias)
+            let bytes: [UInt8] = record(type: DNSQuestion.canonicalName, timeToLive, name, owner: owner)
+            records.append(bytes)
+            end += bytes.count
+            owner = end - name.count
+        }
+        for address in addresses {
+            let kind: Kind = address.isIPv4 ? .a : .aaaa
+            records.append(record(type: kind.rawValue, timeToLive, address.bytes, owner: owner))
+        }
+        return response(code: DNSCode.noError, records: records)
+    }
+
+    /// The type of CNAME records.
+    private static let canonicalName: UInt16 = 5
+
     package func answer(pointer name: String) -> [UInt8] {
         response(
             code: DNSCode.noError,
@@ -162,9 +185,10 @@ extension DNSQuestion {
         [UInt8(id >> 8), UInt8(id & 0xFF), 0x80, 0x80 | code, 0, 0, 0, 0, 0, 0, 0, 0]
     }
 
-    private func record(type: UInt16, _ timeToLive: UInt32, _ data: [UInt8]) -> [UInt8] {
-        // 0xC00C points at the question's name.
-        var bytes: [UInt8] = [0xC0, 0x0C, 0, UInt8(type & 0xFF), 0, 1]
+    /// - Parameter owner: the offset of the record's name in the message. The question's name is at 12.
+    private func record(type: UInt16, _ timeToLive: UInt32, _ data: [UInt8], owner: Int = 12) -> [UInt8] {
+        var bytes: [UInt8] = [0xC0 | UInt8(owner >> 8 & 0x3F), UInt8(owner & 0xFF)]
+        bytes += [0, UInt8(type & 0xFF), 0, 1]
         for shift in [24, 16, 8, 0] { bytes.append(UInt8(truncatingIfNeeded: timeToLive >> UInt32(shift))) }
         bytes += [UInt8(truncatingIfNeeded: data.count >> 8), UInt8(truncatingIfNeeded: data.count)]
         return bytes + data

@@ -52,4 +52,6 @@ extension DNSQuestion {
 extension Limits {
     /// A response of another name server; by TCP it may be as long.
     package static let dnsResponseBytesMaximum = 65_535
+    /// CNAME records of one answer. A longer chain is omitted, and the addresses belong to the question's name.
+    package static let dnsAliasesMaximum = 16
 }

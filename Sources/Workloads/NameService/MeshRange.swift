@@ -99,5 +99,12 @@ package struct LaunchRanges: Hashable, Sendable {
         self.init(ranges.first ?? .original, alias: ranges.dropFirst().first)
     }
 
+    /// Whether an address belongs to the mesh. The original range always does, since it has the stand-ins of outside clients.
+    package func contains(_ address: IPAddress) -> Bool {
+        guard let number = address.v4 else { return false }
+        let range: MeshRange = MeshRange(containing: number)
+        return range == own || range == alias || range == .original
+    }
+
     package var file: [UInt8] { Array(("\(own)\n" + (alias.map { "\($0)\n" } ?? "")).utf8) }
 }

@@ -37,6 +37,8 @@ package struct ServiceTarget: Hashable, Sendable {
 package enum NameAnswer: Hashable, Sendable {
     case address(IPAddress)
     case addresses([IPAddress])
+    /// A chain of CNAME records, which ends with the canonical name, and that name's addresses.
+    case aliased([String], [IPAddress])
     case pointer(String)
     /// The hosts and ports of a service.
     case services([ServiceTarget])
@@ -46,4 +48,7 @@ package enum NameAnswer: Hashable, Sendable {
     case serverFailure
     /// Records of a name that `egress` lists: ask the host's name servers, and pass their answer on.
     case relay(String, type: UInt16)
+    /// The host's answer for the reverse name of an outside address, if the host's kernel finds the address in one of `scopes`.
+    /// Otherwise the name doesn't exist, and no name server is asked.
+    case reverse(IPAddress, name: String, type: UInt16, scopes: Set<AddressScope>)
 }

@@ -10,7 +10,7 @@ from shop import COPIES, compose
 def readme(hosts):
     """The two examples of the first screen, which show no output."""
     with open(PROJECT + "/README.md", encoding="utf-8") as file:
-        (launch, call, count), (apply, join, check) = (
+        (launch, call, count, metrics), (apply, join, check) = (
             block.splitlines() for block in re.findall(r"```sh\n(.*?)```", file.read(), re.DOTALL))
 
     def says(host, line, text):
@@ -20,6 +20,7 @@ def readme(hosts):
     says("a", call, "Directory listing")
     expect(hosts.terminal("a").type(call.replace("client", "other"))[1], "refused")
     expect(hosts.terminal("a").type(count)[1].split(), "1")
+    says("a", metrics, 'tcp_open_total{direction="inbound"')
 
     hosts["a"].write("shop/compose.yaml", compose(COPIES))
     token = re.findall(r"\w{5}(?:-\w+){3,}", hosts.terminal("a").type("cd shop && " + apply)[1])[-1]

@@ -147,6 +147,15 @@ struct DocumentTests {
         #expect(!named.isEmpty && named.allSatisfy { name in pages.contains { $0.path == name.output.1 } })
     }
 
+    @Test("the reference lists exactly the routes of the admin socket")
+    func adminRoutes() throws {
+        let code: String = try #require(SourceTree.text(of: "Sources/Sidecar/Admin/AdminRoute.swift"))
+        let page: String = try #require(SourceTree.text(of: "docs/reference/admin-socket.md"))
+        let routes: [Substring] = code.matches(of: /case \w+ = "([^"]+)"/).map(\.output.1)
+        let rows: [Substring] = page.matches(of: /\n\| `([A-Z]+ \/[^`]*)` \|/).map(\.output.1)
+        #expect(routes.contains("GET /metrics") && rows.sorted() == routes.sorted())
+    }
+
     @Test("the change log has a place for what isn't released")
     func changeLogIsOpen() throws {
         #expect(try #require(SourceTree.text(of: "CHANGELOG.md")).contains("## [Unreleased]"))

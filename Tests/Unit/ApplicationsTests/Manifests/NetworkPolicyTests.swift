@@ -47,6 +47,25 @@ import Workloads
         #expect(configuration.accepts.map(\.from.description) == ["*/*"])
     }
 
+    @Test("report an IPv6 block of egress, and keep the IPv4 block beside it")
+    func ipv6Egress() throws {
+        let plan = try ManifestFixture.plan(
+            NetworkPolicyTests.pod + """
+                apiVersion: networking.k8s.io/v1
+                kind: NetworkPolicy
+                metadata: {name: out}
+                spec:
+                  podSelector: {}
+                  egress:
+                  - to: [{ipBlock: {cidr: "2001:db8::/32"}}, {ipBlock: {cidr: 10.0.0.0/8}}]
+                """)
+        #expect(try #require(plan.workloads.first).configuration.egress.map(\.spelling) == ["10.0.0.0/8"])
+        let texts: [String] = plan.findings.compactMap {
+            if case .otherwise(let text) = $0.fate { text } else { nil }
+        }
+        #expect(texts.count { $0.hasPrefix("egress to 2001:db8::/32 has no effect") } == 1, "\(texts)")
+    }
+
     @Test("leave a workload that nobody may call its ports, so that it can be opened while it runs")
     func closed() throws {
         let plan = try ManifestFixture.plan(

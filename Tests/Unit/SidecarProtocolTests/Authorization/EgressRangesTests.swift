@@ -51,17 +51,17 @@ import Testing
 
     @Test("a name leads to a private address where a network or lan holds that, and not by public")
     func inward() throws {
-        for (lines, isAnswered) in [
+        for (lines, isOpen) in [
             (["public"], false), (["public", "lan"], true), (["public", "10.0.0.0/8"], true),
             (["public", "10.2.0.0/16"], false), (["example.org:443", "lan:443"], true),
             (["example.org:443", "lan:80"], false),
         ] {
             var node = Policy.node([])
             _ = Policy.effects(&node, [.configuration(try Self.configuration(lines, node))])
-            let answer = SidecarCore.Input.lookedUp("example.org", .addresses([Self.inside]))
+            let answer = SidecarCore.Input.lookedUp("example.org", .addresses([Self.inside, Self.outside]))
             let effects = Policy.effects(&node, [Policy.query("example.org"), answer])
-            #expect(
-                Policy.answers(effects) == [isAnswered ? .addresses([Self.inside]) : .noData], "\(lines)")
+            let open: [IPAddress] = isOpen ? [Self.inside, Self.outside] : [Self.outside]
+            #expect(Policy.answers(effects) == [.addresses(open)], "\(lines)")
         }
     }
 

@@ -35,6 +35,44 @@ struct AdminTests {
     }
 
     @Test(
+        "curl reads the metrics at the path that mesh socket prints, also below a long directory",
+        arguments: Setting.onVeth)
+    func socketPath(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let curl: String = "curl -sS --unix-socket \"$(mesh socket web)\" http://localhost/metrics"
+            try await mesh.launch("web", command: ["sleep", "60"]).isReady()
+            let metrics: Outcome = try await mesh.host("sh", "-c", curl)
+            #expect(metrics.output.contains("\nmesh_ready 1\n") && metrics.error.isEmpty, "\(metrics)")
+
+            // The link gives the same runtime directory a path that no socket's address can hold.
+            let long: String = mesh.work + "/" + String(repeating: "x", count: 100)
+            try FileManager.default.createSymbolicLink(atPath: long, withDestinationPath: mesh.runtime)
+            let linked: Outcome = try await mesh.host(
+                "sh", "-c", curl, environment: ["MESH_RUNTIME_DIR": long])
+            #expect(linked.output.contains("\nmesh_ready 1\n"), "\(linked)")
+        }
+    }
+
+    @Test("mesh socket refuses a path that curl can't use, and its advice works", arguments: Setting.one)
+    func longSocketPath(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let runtime: String = mesh.directory + "/" + String(repeating: "x", count: 100)
+            let own: [String: String] = ["MESH_RUNTIME_DIR": runtime]
+            let web: Running = try mesh.launch(
+                "web", environment: own, command: ["sh", "-c", "echo up; exec sleep 60"])
+            try await web.says("up")
+            let refused: Outcome = try await mesh.host("mesh", "socket", "web", environment: own)
+            #expect(refused.ending == .exited(1) && refused.output.isEmpty, "\(refused)")
+            #expect(refused.error.contains("run this command in \(runtime) "), "\(refused)")
+            let curl: String =
+                "cd \(runtime) && curl -sS --unix-socket \"$(mesh socket web)\" http://localhost/live"
+            #expect(try await mesh.host("sh", "-c", curl, environment: own).output == "live")
+            try await web.end()
+            try await mesh.host("mesh", "node", "stop", environment: own)
+        }
+    }
+
+    @Test(
         "promtool accepts the metrics, whose byte counters move during a long flow", arguments: Setting.pairs)
     func metrics(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

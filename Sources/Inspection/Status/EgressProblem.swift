@@ -1,0 +1,37 @@
+// Lines of `egress` that can't work on this host, for `mesh check` and `mesh why`.
+
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+package struct EgressProblem {
+    /// The workloads that have this problem, as `NAMESPACE/NAME`.
+    package let workloads: [String]
+    package let error: ConfigurationError
+
+    /// The problems of these configurations on this host.
+    package static func all(in configurations: [WorkloadConfiguration]) -> [EgressProblem] {
+        let routes = HostRoutes(
+            routes: FileBytes.text("/proc/net/route") ?? "",
+            ipv6Addresses: FileBytes.text("/proc/net/if_inet6") ?? "")
+        var affected: [ConfigurationError: Set<String>] = [:]
+        for configuration in configurations {
+            var errors: [ConfigurationError] = configuration.egressWarnings.map(\.error)
+            if let error = routes.warning(for: configuration.egress) { errors.append(error) }
+            for error in errors { affected[error, default: []].insert(configuration.workload.description) }
+        }
+        return affected.map { EgressProblem(workloads: $0.value.sorted(), error: $0.key) }
+            .sorted { $0.error.what < $1.error.what }
+    }
+
+    package var summary: String { "\(workloads.joined(separator: ", ")): \(error.what)" }
+
+    var text: String { Table.visible(summary) + "\n" + Table.visible("    \(error.fix)") + "\n" }
+
+    var json: JSON {
+        .object([
+            "workloads": .list(workloads.map(JSON.text)), "what": .text(error.what), "fix": .text(error.fix),
+        ])
+    }
+}

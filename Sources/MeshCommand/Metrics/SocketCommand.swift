@@ -1,0 +1,77 @@
+import ArgumentParser
+import Glibc
+import HostClient
+import HostSupport
+import Workloads
+
+struct SocketCommand: Command {
+    static let configuration = CommandConfiguration(
+        commandName: "socket", abstract: "Print the path of a running workload's admin socket.",
+        discussion: """
+            Each sidecar answers HTTP on a unix socket, for example:
+              curl --unix-socket "$(mesh socket web)" http://localhost/metrics
+
+            The path changes when the workload restarts. If the workload has several instances on this host, name one, \
+            or list all by --json. docs/reference/admin-socket.md describes the routes.
+
+            Exit codes: 0 printed; 1 no instance or several have that name, or the path is too long for a unix socket.
+            """)
+
+    @Argument(
+        help: "NAME, NAMESPACE/NAME, an instance such as NAME.2, or an instance's id.", completion: .workloads
+    )
+    var workload: String
+
+    @OptionGroup var options: ReportOptions
+
+    /// The address of a unix socket has room for a path of this many bytes.
+    static let pathBytesMaximum: Int = 107
+
+    func answer() throws -> CommandOutput {
+        let instances: [Instance] = try Instance.named(workload, in: options.directories.paths)
+        if options.json {
+            let list: [JSON] = instances.map {
+                .object([
+                    "workload": .text($0.workload), "instance": .text($0.id), "socket": .text($0.socket),
+                ])
+            }
+            return CommandOutput(text: "\(JSON.object(["instances": .list(list)]))\n")
+        }
+        guard instances.count == 1 else {
+            // During a rollout, an old and a new instance can have the same number.
+            let titles: Set<String> = Set(instances.map(\.title))
+            let names: [String] = titles.count == instances.count ? Array(titles) : instances.map(\.label)
+            throw CommandError(
+                "\"\(workload)\" has \(instances.count) instances on this host, each with its own socket",
+                fix: "use one of: \(names.sorted().joined(separator: ", ")); or list all by --json")
+        }
+        return CommandOutput(text: try SocketCommand.usablePath(of: instances[0]) + "\n")
+    }
+
+    private static func usablePath(of instance: Instance) throws(CommandError) -> String {
+        let path: String = instance.socket
+        if path.utf8.count <= pathBytesMaximum { return path }
+        if let real = realPath(path), let directory = realPath("."),
+            let short = shortened(real, from: directory)
+        {
+            return short
+        }
+        let runtime: String = FilePath.directory(of: FilePath.directory(of: instance.directory))
+        throw CommandError(
+            "the path \(path) has \(path.utf8.count) bytes, and a client of a unix socket can use at most \(pathBytesMaximum)",
+            fix: "run this command in \(runtime) to get a relative path, or set a shorter MESH_RUNTIME_DIR")
+    }
+
+    /// A form of `path` that fits a socket's address, for a client whose working directory is `directory`; nil if there is none.
+    static func shortened(_ path: String, from directory: String) -> String? {
+        let prefix: String = directory + "/"
+        let short: String = path.hasPrefix(prefix) ? "./" + path.dropFirst(prefix.count) : path
+        return short.utf8.count <= pathBytesMaximum ? short : nil
+    }
+
+    private static func realPath(_ path: String) -> String? {
+        guard let real = realpath(path, nil) else { return nil }
+        defer { free(real) }
+        return String(cString: real)
+    }
+}

@@ -1,0 +1,45 @@
+// Searches the content of a host's /etc/hosts.
+
+import Identity
+
+package struct HostsFile: Sendable {
+    private let bytes: [UInt8]
+
+    package init(_ bytes: [UInt8]) { self.bytes = bytes }
+
+    /// - Parameter name: in lower case, without the last dot.
+    package func contains(_ name: String) -> Bool {
+        let wanted: [UInt8] = Array(name.utf8)
+        return firstEntry { words in
+            words.dropFirst().contains { word in
+                word.count == wanted.count && word.elementsEqual(wanted) { HostsFile.lowerCase($0) == $1 }
+            }
+        } != nil
+    }
+
+    /// The first name of the address's first line, which is what gethostbyaddr(3) returns.
+    package func name(of address: IPAddress) -> String? {
+        let entry: [ArraySlice<UInt8>]? = firstEntry { words in
+            // Files that block names have very many lines for 0.0.0.0, which aren't worth parsing.
+            !words[0].starts(with: "0.".utf8)
+                && IPAddress(literal: String(decoding: words[0], as: UTF8.self)) == address
+        }
+        guard let entry else { return nil }
+        let name: String = String(decoding: entry[1], as: UTF8.self)
+        return NetworkLiteral.isHostName(name) ? name : nil
+    }
+
+    /// The words of the first matching line that has an address and a name.
+    private func firstEntry(where matches: ([ArraySlice<UInt8>]) -> Bool) -> [ArraySlice<UInt8>]? {
+        for line in bytes.split(separator: UInt8(ascii: "\n")) {
+            let text: ArraySlice<UInt8> = line.prefix { $0 != UInt8(ascii: "#") }
+            let words: [ArraySlice<UInt8>] = text.split { $0 == 32 || $0 == 9 || $0 == 13 }
+            if words.count > 1, matches(words) { return words }
+        }
+        return nil
+    }
+
+    private static func lowerCase(_ byte: UInt8) -> UInt8 {
+        (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte) ? byte | 0x20 : byte
+    }
+}
