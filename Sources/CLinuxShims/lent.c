@@ -41,7 +41,7 @@ int mesh_count_bytes(int socket, uint64_t *sent, uint64_t *received, enum mesh_p
 }
 
 int mesh_reset(int socket) {
-    // Whoever else has the socket sees by this that it wasn't the program who ended it.
+    // A borrower of release 0.3.0 or earlier recognizes by this option that the program didn't end the connection.
     struct linger now = {.l_onoff = 1, .l_linger = 0};
     setsockopt(socket, SOL_SOCKET, SO_LINGER, &now, sizeof now);
     struct sockaddr nobody = {.sa_family = AF_UNSPEC};

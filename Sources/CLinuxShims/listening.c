@@ -18,7 +18,9 @@ enum {
     STATE_FIN_WAIT2 = 5,
     STATE_CLOSED = 7,
     STATE_CLOSE_WAIT = 8,
-    STATE_LISTEN = 10
+    STATE_LAST_ACK = 9,
+    STATE_LISTEN = 10,
+    STATE_CLOSING = 11
 };
 
 int mesh_diagnosis_socket(void) {
@@ -164,4 +166,20 @@ int mesh_connections(int diagnosis, struct mesh_connection *found, int capacity)
     if (count < 0) return -1;
     int all = dump(diagnosis, AF_INET6, IPPROTO_TCP, open, count, take_connection, &connections);
     return all >= 0 ? all : count;
+}
+
+static int add_queued_bytes(const struct nlmsghdr *header, int protocol, void *total, int count) {
+    (void)protocol;
+    const struct inet_diag_msg *message = NLMSG_DATA(header);
+    // The FIN counts as one byte of the queue.
+    if (message->idiag_wqueue > 1) *(uint64_t *)total += message->idiag_wqueue - 1;
+    return count;
+}
+
+uint64_t mesh_closing_bytes(int diagnosis) {
+    const uint32_t closing = 1 << STATE_FIN_WAIT1 | 1 << STATE_LAST_ACK | 1 << STATE_CLOSING;
+    uint64_t total = 0;
+    dump(diagnosis, AF_INET, IPPROTO_TCP, closing, 0, add_queued_bytes, &total);
+    dump(diagnosis, AF_INET6, IPPROTO_TCP, closing, 0, add_queued_bytes, &total);
+    return total;
 }

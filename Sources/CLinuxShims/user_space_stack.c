@@ -4,6 +4,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/sockios.h>
 #include <malloc.h>
 #include <net/if.h>
 #include <string.h>
@@ -153,6 +154,8 @@ int mesh_seccomp_user_space_stack(int makes_unix_sockets) {
         ALWAYS(sendmsg), ALWAYS(recvmsg), ALWAYS(sendto), ALWAYS(recvfrom), ALWAYS(connect),
         ALWAYS(accept4), ALWAYS(shutdown), ALWAYS(getsockname), ALWAYS(getpeername), ALWAYS(getsockopt),
         ALWAYS(setsockopt), ALWAYS(fcntl), WHERE(ioctl, 1, ~0u, FIONREAD),
+        // A connection's end waits for the bytes before it.
+        WHERE(ioctl, 1, ~0u, SIOCOUTQ), WHERE(ioctl, 1, ~0u, SIOCOUTQNSD),
         SOCKET(AF_INET, SOCK_STREAM), SOCKET(AF_INET, SOCK_DGRAM),
         // Waiting.
         ALWAYS(epoll_ctl), ALWAYS(epoll_pwait), ALWAYS(restart_syscall),

@@ -41,6 +41,8 @@ struct LaunchPlan {
     var published: [Int32] = []
     /// The program's standard output and error, where its log takes them; else none.
     var output: [Int32] = []
+    /// Nil for a launch that no runner manages.
+    var exitNotice: ExitNoticeWriter?
     /// The control groups that limit the workload's processes; nil for no limits.
     var limited: LimitedGroup?
     /// The launcher's pid in the host's pid namespace.

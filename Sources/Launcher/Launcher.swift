@@ -44,6 +44,8 @@ package enum Launcher {
         case .launch, .dryRun, .printConfiguration: break
         }
         let programs = try Programs.beside()
+        // Opened before the launcher may change to the workload's user.
+        let exitNotice: ExitNoticeWriter? = ExitNoticeWriter()
         let preparation = LaunchPreparation(arguments: arguments, programs: programs, handed: handed.kept)
         let configuration = try preparation.configuration()
         if arguments.action == .printConfiguration {
@@ -59,6 +61,7 @@ package enum Launcher {
         do throws(LaunchFailure) {
             var plan = try preparation.plan(configuration)
             plan.limited = limited
+            plan.exitNotice = exitNotice
             guard let directory = preparation.beginning.directory, let sidecar = preparation.beginning.sidecar
             else { say(plan.text) }
             handed.warn(to: plan)
@@ -67,7 +70,7 @@ package enum Launcher {
             preparation.beginning.abandon()
             throw error
         }
-        LaunchShutdown(supervisor: supervisor).end(supervisor.run())
+        LaunchShutdown(of: supervisor, after: supervisor.run()).end()
     }
 
     private static func supervise(
@@ -144,7 +147,7 @@ struct Launched {
                 builderChannel, initChannel, sidecar.control, start[1], signals, directory.orders.listener,
             ]
                 + plan.published + (docker.map { [$0.listener] } ?? [])
-                + (log?.descriptors ?? []))
+                + (log?.descriptors ?? []) + (plan.exitNotice.map { [$0.descriptor] } ?? []))
         self.builder = try Spawn.fork("the builder") { builder.run() }
         // The handed-on descriptors too, so that a process that waits for their close waits for the program alone.
         for descriptor in [buildersEnd, initsEnd, start[0]] + plan.handed + plan.output

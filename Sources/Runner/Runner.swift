@@ -30,6 +30,10 @@ final class Runner {
         case files
         case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
+        /// The FIFO on which a launch says that its program has exited.
+        case exitNotice(process: pid_t)
+        /// A launch that no longer belongs to an instance, and is delivering its program's last bytes.
+        case drainingLaunch(process: pid_t, pidfd: Int32)
         /// A check's end or output.
         case check(CheckName)
         /// A single program of a workload that is being ended.
@@ -85,6 +89,8 @@ final class Runner {
     var strandedChanges: Set<Slot> = []
     /// The volumes that were written from orders, as `NAMESPACE/NAME`.
     var carriedVolumes: Set<String> = []
+    var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
+    var draining: [pid_t: DrainingLaunch] = [:]
     var reloads: [Slot: Reload] = [:]
     var fetches: [WorkloadName: ImageFetch] = [:]
     /// An instance of each removed workload that has yet to end.
@@ -135,6 +141,12 @@ final class Runner {
         return lastToken
     }
 
+    /// For a descriptor that another process may have open too, and that closing wouldn't remove from the epoll.
+    func unwatch(_ descriptor: Int32, _ token: UInt64) {
+        _ = mesh_epoll_remove(epoll, descriptor)
+        sources[token] = nil
+    }
+
     // MARK: The loop
 
     /// Runs until no workload is managed any more, or the runner is told to end. Running programs go on.
@@ -169,19 +181,21 @@ final class Runner {
             carryOut(supervisor.close(at: MonotonicTime.current()))
         }
         killLateEndings(at: MonotonicTime.current())
+        tendDraining(at: MonotonicTime.current())
         tendHistory(at: MonotonicTime.current())
         if dismissal.current == nil {
             hostAgent.reconcile(own, placing, launch, at: MonotonicTime.current())
         }
         notifyWatchers()
         reviewCalm(at: MonotonicTime.current())
-        if isEnding || isClosing && !supervisor.kept.values.contains(where: \.phase.isEnding) { return false }
+        let isWaiting: Bool = !draining.isEmpty || supervisor.kept.values.contains(where: \.phase.isEnding)
+        if isEnding || isClosing && !isWaiting { return false }
         return !isIdle(at: MonotonicTime.current())
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
         guard supervisor.kept.isEmpty, own.placer.hostStatus.assignments.isEmpty, clients == 0,
-            !alerting.isOn, !isExamining
+            !alerting.isOn, !isExamining, draining.isEmpty
         else {
             idleUntil = nil
             return false
@@ -196,6 +210,7 @@ final class Runner {
         let times = [
             supervisor.next, nextEnding, own.next, nextScheduled(at: now), scaling.next, idleUntil,
             nextHistory(at: now), hostAgent.next(at: now), placing?.leases.next, gateway.nextCheckAt,
+            draining.values.compactMap(\.next).min(),
             admissions.values.compactMap(\.retryAt).min(), clock.next(for: supervisor, at: now),
         ]
         return times.compactMap { $0 }.min()
@@ -232,8 +247,18 @@ final class Runner {
         case .launch(let name, let process, let pidfd)?:
             sources[token] = nil
             close(pidfd)
+            closeExitNotice(of: process)
             ended(name, process)
+            if draining.removeValue(forKey: process) != nil { ChildProcess.wait(for: process, unknown: -1) }
             removeUncarriedVolumes()
+        case .exitNotice(let process)?:
+            takeExitNotice(of: process)
+            removeUncarriedVolumes()
+        case .drainingLaunch(let process, let pidfd)?:
+            sources[token] = nil
+            close(pidfd)
+            draining[process] = nil
+            ChildProcess.wait(for: process, unknown: -1)
         case .check(let name)?: takeCheck(name)
         case .ending(let ending)?: if ending.isOver() { forget(ending, token) }
         case .reload(let slot)?: takeReload(slot)
@@ -289,7 +314,7 @@ final class Runner {
         let record = LaunchRecord.running(by: files.launch(name.workload))
         let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
         let process = pidfd >= 0 ? record?.process : nil
-        if let process { watch(pidfd, as: .launch(name, process: process, pidfd: pidfd)) }
+        if let process { watchLaunch(name, process: process, pidfd: pidfd) }
         if process != nil { volumeUses.note(known.spec.volumes, at: WallTime.current()) }
         if process == nil { recordLoss(of: name) }
         let end = process == nil ? files.end(of: name.workload) : nil
@@ -310,6 +335,8 @@ final class Runner {
         for order in orders {
             switch order {
             case .start(let name): start(name)
+            // A draining launch has no program to stop, and `tendDraining` applies the stop timeout.
+            case .signal(_, let process, _) where draining[process] != nil: continue
             case .signal(let name, let process, false): leave(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
             case .remove(let name):
@@ -340,7 +367,8 @@ final class Runner {
             }
             if name.workload == WorkloadName.domainStore { try prepareStoreStart() }
             if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
-            spec.environment += try beginLease(of: name) + launchVariables(of: entry)
+            spec.environment +=
+                try beginLease(of: name) + launchVariables(of: entry) + makeExitNotice(for: name)
             noteBegin(of: entry)
             files.at(name.number).note(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
@@ -356,7 +384,7 @@ final class Runner {
             recordStart(of: entry)
             supervisor.started(name, process: process, at: MonotonicTime.current())
             volumeUses.note(spec.volumes, at: WallTime.current())
-            watch(pidfd, as: .launch(name, process: process, pidfd: pidfd))
+            watchLaunch(name, process: process, pidfd: pidfd)
         } catch {
             log("\(name): \(error)")
             recordEnd(.notStarted(error.description), of: name)
@@ -365,7 +393,7 @@ final class Runner {
         }
     }
 
-    private func ended(_ name: Slot, _ process: pid_t) {
+    func ended(_ name: Slot, _ process: pid_t) {
         for check in checks.keys where check.slot == name { endCheck(check) }
         endLease(of: name, at: MonotonicTime.current())
         forgetEndings(of: process)
@@ -375,7 +403,7 @@ final class Runner {
         supervisor.begun[process] = nil
         noteVolumes(of: supervisor.kept[name], .use)
         // A launch that a former runner has started is no child of this one.
-        let status: Int32 = ChildProcess.wait(for: process, unknown: -1)
+        let status: Int32 = draining[process]?.waitStatus ?? ChildProcess.wait(for: process, unknown: -1)
         let isChild: Bool = status >= 0
         let said = Output.lastOutput(of: name.workload, files.at(name.number))
         let isLate: Bool = supervisor.kept[name]?.run.isLate == true

@@ -165,7 +165,11 @@ extension PeerLink: LinkSocketHandler {
         case .socket(let stream): borrow(for: stream)
         case .borrows(let hasRoom): isPeerBorrowing = hasRoom
         case .account(let stream, let account): streams[stream]?.end.receiveAccount(account)
-        case .accepted, .calls, .ask, .verdicts, .head, .policy, .bundle, .instance, .state:
+        case .finishesStreams: finishesStreams = true
+        case .accepted(let stream):
+            streams[stream]?.isAccepted = true
+            delegate?.link(self, received: frame)
+        case .calls, .ask, .verdicts, .head, .policy, .bundle, .instance, .state:
             delegate?.link(self, received: frame)
         }
     }

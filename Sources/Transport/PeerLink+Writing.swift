@@ -139,6 +139,7 @@ extension PeerLink: TurnHandler {
     func finishIfEmpty(_ stream: LinkStream) {
         guard stream.wantsFinish, stream.isEmpty, !stream.isGone else { return }
         session?.finish(stream.id)
+        receipts.hasUnwrittenSignal = true
         scheduleFlush()
         forgetIfEnded(stream.id)
     }
@@ -199,6 +200,7 @@ extension PeerLink: TurnHandler {
         }
         guard case .sent(let taken, _) = outcome else { return lost(stream, outcome) }
         bytes.moveReaderIndex(forwardBy: taken)
+        receipts.hasUnwrittenData = true
         scheduleFlush()
         return true
     }
@@ -225,6 +227,7 @@ extension PeerLink: TurnHandler {
             return false
         }
         guard case .sent = outcome else { return lost(stream, outcome) }
+        receipts.hasUnwrittenSignal = true
         scheduleFlush()
         return true
     }
@@ -282,6 +285,7 @@ extension PeerLink: TurnHandler {
             }
             if let failure { return fail(failure) }
         }
+        receipts.wrote(output.readableBytes)
         guard output.readableBytes > 0 else { return }
         hadTraffic = true
         tally.writes &+= 1

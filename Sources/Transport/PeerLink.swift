@@ -146,6 +146,9 @@ package final class PeerLink {
     var borrowed: [StreamID: Int32] = [:]
     /// Whether the peer borrows sockets, as it last said.
     var isPeerBorrowing = true
+    /// Whether the peer delivers a stream whose end it has without this link.
+    package internal(set) var finishesStreams = false
+    var receipts = LinkReceipts()
 
     /// By number, until they are answered.
     var pings: [UInt64: LinkPing] = [:]
@@ -262,6 +265,7 @@ package final class PeerLink {
         guard phase == .established, let id = session?.open(open, permit: permit) else { return nil }
         streams[id] = LinkStream(
             id: id, permit: permit, end: end, isDatagram: open.port.protocol == .udp)
+        streams[id]?.isAccepted = false
         tally.streamsOpened &+= 1
         scheduleFlush()
         return id
@@ -342,6 +346,8 @@ final class LinkStream {
     /// The datagram port that the peer was last told.
     var statedPort: UInt16?
     var wantsFinish = false
+    /// False from this side's OPEN until the peer's ACCEPTED.
+    var isAccepted = true
     /// `write` said false.
     var isBlocked = false
     var isWaiting = false

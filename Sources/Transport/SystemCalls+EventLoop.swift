@@ -73,6 +73,12 @@ extension SystemCalls {
         SystemCall(
             "ioctl", SYS_ioctl, .is(1, 0x8933), only: "SIOCGIFINDEX",
             because: "the host's addresses are listed"),
+        SystemCall(
+            "ioctl", SYS_ioctl, .is(1, 0x5411), only: "SIOCOUTQ",
+            because: "a reset waits for the bytes before it"),
+        SystemCall(
+            "ioctl", SYS_ioctl, .is(1, 0x894B), only: "SIOCOUTQNSD",
+            because: "the sidecar waits for its program's last bytes"),
         SystemCall("bind", SYS_bind, because: "listeners; a delivery's source"),
         SystemCall("connect", SYS_connect, because: "dials, deliveries, node and issuer"),
     ]

@@ -122,7 +122,7 @@ struct Installation {
         let elsewhere = Set(
             others.flatMap { $0.hostStatus.assignments.filter { $0.value.standing == .ready }.keys }
                 .map(\.workload.description))
-        for instance in instances where instance.workload != HostSocket.caller {
+        for instance in instances where instance.workload != HostSocket.caller && !instance.isDraining {
             let name = "\(instance.workload) (\(instance.label))"
             guard let process = instance.report["sidecar_pid"].integer.flatMap(pid_t.init(exactly:)),
                 let home = Installation.directory(of: process)

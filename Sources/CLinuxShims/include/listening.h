@@ -40,3 +40,6 @@ int mesh_takes_datagram(int diagnosis, const struct mesh_connection *datagram);
 
 /// The connections that are open, or whose one half is. Returns their number, at most `capacity`, or -1 with errno.
 int mesh_connections(int diagnosis, struct mesh_connection *found, int capacity);
+
+/// The bytes that closed TCP sockets have yet to deliver; 0 if the kernel doesn't tell.
+uint64_t mesh_closing_bytes(int diagnosis);

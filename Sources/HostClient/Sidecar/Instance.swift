@@ -48,6 +48,9 @@ package struct Instance {
         return bytes.flatMap { try? WorkloadConfiguration(canonical: $0) }
     }
 
+    /// Whether the program has exited, and the sidecar is delivering its last bytes.
+    package var isDraining: Bool { access(directory + "/" + MeshPaths.drainingName, F_OK) == 0 }
+
     /// The command-line flags that the instance was started with.
     package var flags: LaunchFlags {
         let path = directory + "/" + MeshPaths.flagsName

@@ -32,6 +32,8 @@ package struct IssuerRequest: Hashable, Sendable {
     package var joins: Bool
     /// A runner manages the workload, which joins only while its instances change to another version.
     package var isKept = false
+    /// The program has exited, so the instance no longer conflicts with one of another configuration.
+    package var isDraining = false
     /// Asks for the right to announce itself on its service topic.
     package var serves: Bool
     /// SHA-256.
@@ -107,6 +109,7 @@ extension IssuerRequest {
         static let replicaSlot: UInt64 = 15
         static let interpreter: UInt64 = 64
         static let isKept: UInt64 = 66
+        static let isDraining: UInt64 = 67
     }
 
     /// - Parameter key: the pair of `signingKey`.
@@ -130,6 +133,7 @@ extension IssuerRequest {
         written.known[Key.configurationHash] = .bytes(configurationHash)
         written.known[Key.joins] = .bool(joins)
         if isKept { written.known[Key.isKept] = .bool(true) }
+        if isDraining { written.known[Key.isDraining] = .bool(true) }
         written.known[Key.serves] = .bool(serves)
         written.known[Key.executableDigest] = executableDigest.map { .bytes($0) }
         written.known[Key.interpreter] = interpreter?.item
@@ -148,7 +152,7 @@ extension IssuerRequest {
         do {
             read = try VersionedFields(
                 canonical: signed.body, of: "certificate request", keys: Key.host...Key.replicaSlot,
-                later: [Key.interpreter, Key.isKept])
+                later: [Key.interpreter, Key.isKept, Key.isDraining])
         } catch { throw .malformed(CertificateError(error)) }
         do { try self.init(fields: read.known) } catch { throw .malformed(CertificateError(error)) }
         guard signed.isValid(context: .certificateRequest, signedBy: signingKey) else { throw .unproven }
@@ -169,6 +173,7 @@ extension IssuerRequest {
         configurationHash = try fields.bytes(Key.configurationHash, "configuration hash", count: 32)
         joins = try fields.bool(Key.joins, "joins")
         isKept = fields.isTrue(Key.isKept)
+        isDraining = fields.isTrue(Key.isDraining)
         serves = try fields.bool(Key.serves, "serves")
         executableDigest =
             fields[Key.executableDigest] == nil

@@ -37,6 +37,7 @@ package struct IssuerPolicy: Sendable {
         var isSought = false
         /// Somebody started it by `--join`.
         var hasJoined = false
+        var isDraining = false
         var processes: Set<Process> = []
     }
 
@@ -91,6 +92,7 @@ package struct IssuerPolicy: Sendable {
                 ?? Instance(workload: workload, hasJoined: request.joins && !request.isKept)
             instance.configurationHash = request.configurationHash
             instance.isSought = request.isSought
+            instance.isDraining = request.isDraining
             instance.processes.insert(process)
             instances[request.instance] = instance
         }
@@ -143,7 +145,7 @@ package struct IssuerPolicy: Sendable {
             }
             let other = instances.first {
                 $0.value.workload == workload && $0.value.configurationHash != request.configurationHash
-                    && ($0.value.isSought || request.isSought) && !$0.value.hasJoined
+                    && ($0.value.isSought || request.isSought) && !$0.value.hasJoined && !$0.value.isDraining
             }
             guard let other, !request.joins else { return nil }
             return "\(workload) runs already with another configuration (instance"

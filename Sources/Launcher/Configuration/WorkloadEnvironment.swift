@@ -17,6 +17,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset(MeshPaths.instanceNumberName)
         unset(InstanceStatement.variableName)
         unset(LeaseFile.variableName)
+        unset(ExitNotice.variableName)
         unset([Mount].variableName)
         keepProxiesOut()
     }

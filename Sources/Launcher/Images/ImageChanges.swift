@@ -7,7 +7,7 @@
 //   volumes         those that the image itself asks for
 //   scratch         directories that its programs share on the disk; `scratch-base` says whose they are
 //   base            what `upper` lies over
-//   lock            held for as long as the launcher lives
+//   lock            held by the launcher until the program has exited
 //   programs/NAME   the same of further programs that have images of their own
 //
 // Their files may belong to ids that only the user namespace has, and so they are removed inside it.
@@ -23,6 +23,10 @@ struct ImageChanges {
     let directory: String
     let isKept: Bool
     private let images: String
+    private let held = HeldLock()
+
+    /// Shared by the copies of this value.
+    private final class HeldLock { var file: Int32? }
 
     var upper: String { directory + "/upper" }
     var work: String { directory + "/work" }
@@ -126,10 +130,16 @@ struct ImageChanges {
     private func lock() throws(LaunchFailure) -> Bool {
         let path = directory + "/lock"
         let file = try checked(open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600), "can't make \(path)")
-        if flock(file, LOCK_EX | LOCK_NB) == 0 { return true }
-        close(file)
-        return false
+        guard flock(file, LOCK_EX | LOCK_NB) == 0 else {
+            close(file)
+            return false
+        }
+        held.file = file
+        return true
     }
+
+    /// Lets the next launch take the changes. Call it once no process of the workload runs.
+    func unlock() { if let file = held.file.take() { close(file) } }
 
     private func begin(over base: String) throws(LaunchFailure) {
         let known = FileBytes.text(directory + "/base")

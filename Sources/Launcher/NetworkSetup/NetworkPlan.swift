@@ -212,6 +212,9 @@ package struct NetworkPlan: Equatable, Sendable {
         case .workload:
             return common + [
                 Setting(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),
+                // The sidecar finds a UDP listener by the refusals of other routes, so those mustn't be rate-limited.
+                Setting(path: "net/ipv4/icmp_ratemask", value: "0", isOptional: true),
+                Setting(path: "net/ipv6/icmp/ratelimit", value: "0", isOptional: true),
                 // A server that reloads by SO_REUSEPORT, as Caddy does, would reset the connections in its former listener's queue.
                 Setting(path: "net/ipv4/tcp_migrate_req", value: "1", isOptional: true),
                 Setting(

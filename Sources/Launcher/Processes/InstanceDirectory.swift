@@ -112,6 +112,9 @@ struct InstanceDirectory {
         return text.split(separator: "\n").suffix(5).map { "\n  \($0)" }.joined()
     }
 
+    /// Tells `mesh` that the program has exited, although the launch and its sidecar are still there.
+    func markDraining() { try? FileBytes.overwrite(path + "/" + MeshPaths.drainingName, with: []) }
+
     func remove() { _ = try? removeTree(path) }
 
     /// Removes the directories of killed launchers.

@@ -1,4 +1,10 @@
 // The end of a launch: everything that it started is ended, and then the launcher exits as its workload did.
+//
+// Theory of operation
+//
+//   The sidecar may still be delivering the program's last bytes, and says so every second. The launcher waits for it, but first
+//   gives up everything that a successor or a pipeline waits for: published ports, standard input and output, the control
+//   group, the image's changes, and the runner's attention. A signal to stop ends the wait.
 
 import CLinuxShims
 import Glibc
@@ -6,26 +12,43 @@ import Primitives
 import SystemIO
 import Workloads
 
-struct LaunchShutdown {
-    /// How long a sidecar may take to close its flows and records, in nanoseconds.
+final class LaunchShutdown {
+    /// How long a sidecar may take to close its flows and records, or to report its progress, in nanoseconds.
     static let timeout: UInt64 = 3_000_000_000
+    /// A drain that lasts this long is mentioned on standard error, in nanoseconds.
+    private static let noticeDelay: UInt64 = 1_000_000_000
 
-    let supervisor: Supervisor
+    private let supervisor: Supervisor
+    private let outcome: Outcome
+    private let startedAt: UInt64 = MonotonicTime.current().nanoseconds
+    /// When a silent sidecar is killed, in nanoseconds.
+    private var deadline: UInt64 = 0
+    private var isReleased = false
+    private var hasMentionedDrain = false
 
-    func end(_ outcome: Outcome) -> Never {
+    init(of supervisor: Supervisor, after outcome: Outcome) {
+        self.supervisor = supervisor
+        self.outcome = outcome
+    }
+
+    private var waitStatus: Int32 {
+        if case .workload(let status, _) = outcome { status } else { ExitCode.ownFailure << 8 }
+    }
+
+    func end() -> Never {
         stopStarting()
         let exceeded = supervisor.finishLog(outcome)
-        let waitStatus: Int32 =
-            if case .workload(let status, _) = outcome { status } else { ExitCode.ownFailure << 8 }
+        supervisor.closeListeners()
         supervisor.sidecar.finish(waitStatus)
+        // The terminal's keys must reach this process during a drain.
+        JobControl.takeTerminalBack()
         supervisor.tidy(isLast: true)
         reapAll()
-        supervisor.takeLastRefusals()
+        takeSidecarMessages()
+        supervisor.refusals.finish()
         supervisor.sidecar.leaveTAP()
         supervisor.directory.remove()
-        supervisor.plan.limited?.remove()
-        supervisor.plan.image?.changes.finish(in: supervisor.sidecar.userNamespace)
-        JobControl.takeTerminalBack()
+        releaseResources()
         switch outcome {
         case .failure(let failure):
             StandardStreams.printError(failure.description)
@@ -52,17 +75,17 @@ struct LaunchShutdown {
         }
     }
 
+    // MARK: Waiting
+
     private func reapAll() {
-        var deadline = MonotonicTime.current().nanoseconds &+ LaunchShutdown.timeout
-        if supervisor.sidecar.children.has(.state) { deadline &+= Limits.stateClosingDuration.nanoseconds }
+        extendDeadline()
         var wasKilled = false
         var status: Int32 = 0
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             if child > 0 {
                 _ = supervisor.sidecar.children.reaped(child)
-                // The workload's last bytes leave by the stack, so that runs as long as its sidecar lives.
-                if child == supervisor.sidecar.processID { supervisor.sidecar.children.end(nil) }
+                if child == supervisor.sidecar.processID { sidecarEnded(status) }
                 continue
             }
             if child < 0 { return }
@@ -75,12 +98,95 @@ struct LaunchShutdown {
                 let process = supervisor.sidecar.processID
                 if process > 0 { kill(process, SIGKILL) }
             }
-            Poll.wait(
-                for: .input(supervisor.signalDescriptor),
-                milliseconds: Int((deadline &- min(now, deadline)) / 1_000_000 + 1))
-            var signal = mesh_signal()
-            while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {}
+            supervisor.lease?.act(at: now)
+            let due: UInt64 = min(deadline, supervisor.lease?.next ?? .max)
+            var sources: [Poll.Source] = [
+                .input(supervisor.signalDescriptor), .input(supervisor.sidecar.control),
+            ]
+            Poll.wait(for: &sources, milliseconds: Int((due &- min(now, due)) / 1_000_000 + 1))
+            takeSidecarMessages()
+            takeSignals()
         }
+    }
+
+    private func extendDeadline() {
+        deadline = MonotonicTime.current().nanoseconds &+ LaunchShutdown.timeout
+        if supervisor.sidecar.children.has(.state) { deadline &+= Limits.stateClosingDuration.nanoseconds }
+    }
+
+    private func sidecarEnded(_ status: Int32) {
+        takeSidecarMessages()
+        supervisor.sidecar.hungUp()
+        // The workload's last bytes leave by the stack, so that runs as long as its sidecar lives.
+        supervisor.sidecar.children.end(nil)
+        guard isReleased, status != 0 else { return }
+        StandardStreams.printError(
+            "mesh-sidecar ended with \(WaitStatus(raw: status).text) before the program's last bytes were "
+                + "delivered, and their connections were reset")
+    }
+
+    private func takeSignals() {
+        var signal = mesh_signal()
+        while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {
+            // A runner that asks for a replacement grants the stop timeout, and signals again after it.
+            let isLeaving: Bool = signal.code == -1 && signal.value == LaunchProtocolLevel.leaveValue
+            guard [SIGINT, SIGTERM, SIGHUP, SIGQUIT].contains(signal.number), !isLeaving,
+                !supervisor.signals.ignores(signal.number)
+            else { continue }
+            supervisor.sidecar.stopDraining()
+        }
+    }
+
+    private func takeSidecarMessages() {
+        while supervisor.sidecar.control >= 0 {
+            switch Packet.receive(from: supervisor.sidecar.control) {
+            case .nothing: return
+            case .end: supervisor.sidecar.hungUp()
+            case .packet(let packet):
+                take(try? SidecarMessage(canonical: packet.bytes), packet.descriptors)
+                for descriptor in packet.descriptors { close(descriptor) }
+            }
+        }
+    }
+
+    private func take(_ message: SidecarMessage?, _ descriptors: [Int32]) {
+        switch message {
+        case .draining(let bytes): draining(bytes)
+        case .undelivered(let text): StandardStreams.printError(text)
+        case .refused(let what): supervisor.refusals.tell(what)
+        // A short program's first frame may be seen only after its exit.
+        case .startStack: supervisor.sidecar.start(.stack, descriptors, launcher: supervisor.launcher)
+        case .endStack: supervisor.sidecar.children.end(.stack)
+        case .endState: supervisor.sidecar.children.end(.state)
+        default: break
+        }
+    }
+
+    // MARK: Draining
+
+    private func draining(_ bytes: UInt64) {
+        extendDeadline()
+        if !isReleased {
+            supervisor.directory.markDraining()
+            StandardStreams.releaseInputAndOutput()
+            releaseResources()
+            supervisor.plan.exitNotice?.send(waitStatus: waitStatus)
+        }
+        guard !hasMentionedDrain,
+            MonotonicTime.current().nanoseconds &- startedAt >= LaunchShutdown.noticeDelay
+        else { return }
+        hasMentionedDrain = true
+        StandardStreams.printError(
+            "the program has exited; delivering the last \(bytes) bytes that it sent (interrupt to give up)")
+    }
+
+    private func releaseResources() {
+        guard !isReleased else { return }
+        isReleased = true
+        supervisor.plan.limited?.remove()
+        supervisor.plan.image?.changes.finish(in: supervisor.sidecar.userNamespace)
+        for part in supervisor.plan.parts { part.image.changes.unlock() }
+        supervisor.plan.image?.changes.unlock()
     }
 
     /// Dies as the workload died, but without a core file of its own.

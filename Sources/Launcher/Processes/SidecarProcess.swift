@@ -9,7 +9,7 @@ struct SidecarSpawnPlan {
     let executable: String
     /// The sidecar's end of the control socket.
     let control: Int32
-    /// Standard output and error; nil to keep the launcher's.
+    /// Standard output and error; nil for the launcher's standard error.
     let log: Int32?
     let launcher: pid_t
 
@@ -22,10 +22,9 @@ struct SidecarSpawnPlan {
         setpgid(0, 0)
         let null = open("/dev/null", O_RDONLY)
         dup2(null, 0)
-        if let log {
-            dup2(log, 1)
-            dup2(log, 2)
-        }
+        if let log { dup2(log, 2) }
+        // The sidecar may outlive the program, and mustn't keep a pipe on its standard output open.
+        dup2(2, 1)
         if control == SidecarSpawnPlan.controlDescriptor {
             _ = fcntl(control, F_SETFD, 0)
         } else {

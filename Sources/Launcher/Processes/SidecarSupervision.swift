@@ -122,7 +122,7 @@ struct SidecarSupervision {
 
     /// The sidecar has closed its end of the socket: it has ended, or is ending.
     mutating func hungUp() {
-        close(control)
+        if control >= 0 { close(control) }
         control = -1
     }
 
@@ -278,6 +278,8 @@ struct SidecarSupervision {
         send(.finish(waitStatus: waitStatus))
         endPredecessors()
     }
+
+    func stopDraining() { if speech >= LaunchProtocolLevel.draining { send(.stopDraining) } }
 
     private func begin() {
         send(

@@ -44,7 +44,7 @@ final class Supervisor {
     private(set) var start: Int32
     private var notify: NotifyRelay?
     private(set) var docker: DockerSocket?
-    private(set) var refusals: RefusalNotices
+    var refusals: RefusalNotices
     private var log: OutputLog?
     /// Set for a workload with several programs, once it runs.
     private var group: ProgramGroup?
@@ -70,7 +70,7 @@ final class Supervisor {
     private var tidyAt: UInt64?
     /// For a workload that `mesh apply` keeps, once it runs.
     private var runner: RunnerWatch?
-    private var lease = LeaseWatch()
+    var lease = LeaseWatch()
     /// The program has the processors first.
     private static let tidyPause: UInt64 = 1_000_000_000
 
@@ -286,7 +286,7 @@ final class Supervisor {
         case .keepPorts(let lines): if ports.keep(lines) { sidecar.endPredecessors() }
         case .handsOver: if isRunning { sidecar.handsOver(at: MonotonicTime.current().nanoseconds) }
         case .clientRefused: ports.tellForward()
-        case .unknown, nil: return
+        case .draining, .undelivered, .unknown, nil: return
         }
     }
 
@@ -300,13 +300,12 @@ final class Supervisor {
         return exceeded
     }
 
-    /// Takes the refusals that the sidecar reported before its end, and ignores its other messages.
-    func takeLastRefusals() {
-        while sidecar.control >= 0, case .packet(let packet) = Packet.receive(from: sidecar.control) {
-            if case .refused(let what)? = try? SidecarMessage(canonical: packet.bytes) { refusals.tell(what) }
-            for descriptor in packet.descriptors { close(descriptor) }
-        }
-        refusals.finish()
+    /// Closes the launcher's copies of the host's ports, and the socket for further programs.
+    func closeListeners() {
+        close(directory.orders.listener)
+        guard !plan.configuration.isGateway else { return }
+        for socket in plan.published { close(socket) }
+        _ = ports.keep([])
     }
 
     /// Starts the node as at the launch. If the node is root's, only root can start the next.

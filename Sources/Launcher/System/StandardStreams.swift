@@ -6,6 +6,14 @@ enum StandardStreams {
         write(Array("mesh-launch: \(text)\n".utf8), to: 2)
     }
 
+    /// Replaces standard input and output with /dev/null, so that the other ends of their pipes see them close.
+    static func releaseInputAndOutput() {
+        let null: Int32 = open("/dev/null", O_RDWR | O_CLOEXEC)
+        guard null >= 0 else { return }
+        for stream in [STDIN_FILENO, STDOUT_FILENO] { dup2(null, stream) }
+        close(null)
+    }
+
     static func write(_ bytes: [UInt8], to stream: Int32) {
         var rest = bytes[...]
         while !rest.isEmpty {

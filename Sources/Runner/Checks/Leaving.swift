@@ -25,7 +25,7 @@ extension Runner {
     }
 
     /// Whether some instance is to serve after this one.
-    private func goesOn(_ name: WorkloadName) -> Bool {
+    func goesOn(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
         return placing.goesOn(name) && placing.order(of: name)?.spec?.schedule.isSet == false

@@ -35,6 +35,7 @@ struct ManagedFiles {
     }
     func configuration(_ name: WorkloadName) -> String { directory(name) + "/config.yaml" }
     func launch(_ name: WorkloadName) -> String { directory(name) + "/launch" }
+    func exitNotice(_ name: WorkloadName) -> String { directory(name) + "/exit" }
 
     /// Not synced: after a loss of power the placer assigns it again. Unchanged files are left alone, so that a full disk
     /// keeps nothing that has run before from running again.

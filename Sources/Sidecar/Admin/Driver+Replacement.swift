@@ -42,7 +42,7 @@ extension Driver {
         guard let seconds = UInt16(String(decoding: body, as: UTF8.self)) else {
             return .text(400, "the body is no number of seconds from 0 to 65535")
         }
-        guard !isReplaced, !isSettling else { return .text(200, "ending") }
+        guard !isReplaced, !isEnding else { return .text(200, "ending") }
         isReplaced = true
         logger.info("making way for the next sidecar")
         let deadline = NIODeadline.now() + .seconds(Int64(seconds))
@@ -64,7 +64,8 @@ extension Driver {
         let isStrong = stateFounding != nil
         if isStrong { leaveState() }
         func isQuiet() -> Bool {
-            flows.isEmpty && !(isStrong && leadsState) && portProxy?.look().isEmpty != false
+            flows.isEmpty && closingCount == 0 && !(isStrong && leadsState)
+                && portProxy?.look().isEmpty != false
         }
         wait(until: .now() + Driver.lastRequestsDuration, for: isQuiet, then: stopAtOnce)
     }
@@ -77,7 +78,9 @@ extension Driver {
         let deadline = NIODeadline.now() + Driver.gatewayDrainDuration
         // The last clients that were accepted are still on their way to this loop.
         loop.assumeIsolated().scheduleTask(in: .seconds(1)) { [self] in
-            wait(until: deadline, every: .seconds(1), for: { [self] in clients.isEmpty }, then: finish)
+            wait(
+                until: deadline, every: .seconds(1), for: { [self] in clients.isEmpty && closingCount == 0 },
+                then: finish)
         }
     }
 
@@ -91,7 +94,7 @@ extension Driver {
         until deadline: NIODeadline, every pause: TimeAmount = .milliseconds(10),
         for isOver: @escaping () -> Bool, then next: @escaping () -> Void
     ) {
-        guard !isSettling else { return }
+        guard !isEnding else { return }
         guard .now() < deadline, !isOver() else { return next() }
         loop.assumeIsolated().scheduleTask(in: pause) { [self] in
             wait(until: deadline, every: pause, for: isOver, then: next)

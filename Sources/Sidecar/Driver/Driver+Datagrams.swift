@@ -98,7 +98,7 @@ extension Driver: DatagramOwner {
             return feed(.deliveryFailed(id, .limit))
         }
         let association = InboundAssociation(
-            id, routes: routes, loop: loop, sockets: sockets, callerPorts: callerPorts, owner: self)
+            id, routes: routes, events: socketEvents, sockets: sockets, callerPorts: callerPorts, owner: self)
         do {
             guard try openAsFrames(association, routes) || association.open() else {
                 return feed(.deliveryFailed(id, .unreachable))

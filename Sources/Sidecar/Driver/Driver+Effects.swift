@@ -60,6 +60,7 @@ extension Driver {
         case .replicated(let message, let replica): state?.send(.received(message, from: replica))
         case .record(let record):
             note(record)
+            if drain != nil { noteLoss(record) }
             metrics.count(record)
             records.append(record)
             spans?.append(record)

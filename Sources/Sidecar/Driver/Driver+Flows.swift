@@ -28,7 +28,8 @@ extension Driver: FlowOwner {
     /// The workload has connected to a peer's address, by a socket that is ours from now on.
     func dialled(_ socket: Int32, local: Endpoint, remote: Endpoint, prepare: (FlowSocket) -> Void = { _ in })
     {
-        guard stage != .stopping, flows.count < flowsMaximum else {
+        Socket.resetOnClose(socket)
+        guard stage != .stopping, flows.count + closingCount < flowsMaximum else {
             counters.refusedConnections += 1
             close(socket)
             return
@@ -72,6 +73,7 @@ extension Driver: FlowOwner {
         let lent = LentFlow(own.release(), handle: flow.handle, owner: self)
         flows[flow.handle] = lent
         permit.meter = lent
+        lent.join(link, stream)
         link.hand(stream, to: lent)
         link.lend(lent.socket, on: stream)
     }
@@ -166,7 +168,7 @@ extension Driver: FlowOwner {
 
     /// Finds the ports on which the program listens. Does nothing before it runs.
     func findPorts() {
-        guard workloadProcess != nil, core.configuration.servesWhatListens else { return }
+        guard workloadProcess != nil, drain == nil, core.configuration.servesWhatListens else { return }
         do throws(SystemError) {
             let own = core.ownAddress
             let twin = core.ownAddress.flatMap { core.ipv6Twin(of: $0) }
@@ -254,8 +256,17 @@ extension Driver: FlowOwner {
         trimLater()
     }
 
+    func finish(_ socket: ClosingSocket, of flow: FlowHandle) {
+        guard let subject = core.subject(of: flow) else { return socket.abort() }
+        closingCount += 1
+        socket.isAllowed = { [unowned self] in core.allows(subject, at: Now.current()) }
+        socket.completion = { [unowned self] in closingCount -= 1 }
+        socket.start()
+    }
+
     private func remove(_ id: FlowHandle) -> (any WorkloadFlow)? {
         let flow = flows.removeValue(forKey: id)
+        if !stackFlows.isEmpty, let id = (flow as? FlowSocket)?.stack?.id { stackFlows[id] = nil }
         if flow is SplicedFlow { borrowedCount -= 1 }
         if !isBorrowing { tellWhetherBorrowing() }
         return flow

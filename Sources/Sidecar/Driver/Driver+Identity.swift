@@ -42,7 +42,7 @@ extension Driver {
         }
     }
 
-    private func request(
+    func request(
         _ staticKey: X25519KeyPair, _ signingKey: SigningKeyPair, joins: Bool
     ) -> IssuerRequest {
         let configuration = core.configuration
@@ -55,6 +55,7 @@ extension Driver {
             executableDigest: launch.executableDigest,
             interpreter: launch.interpreter, replicaSlot: stateSlot?.number)
         request.isKept = isKept
+        request.isDraining = drain != nil
         return request
     }
 

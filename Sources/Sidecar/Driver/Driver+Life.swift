@@ -83,8 +83,10 @@ extension Driver {
             portProxy?.programRuns(timeout: MonotonicTime.current() + Limits.startTimeout)
         case .message(.finish, _): finish()
         case .launcherEnded:
-            isOrphan = stage != .stopping && !isSettling
+            isOrphan = stage != .stopping
             finish()
+            drain?.drain.interrupt()
+        case .message(.stopDraining, _): drain?.drain.interrupt()
         case .clockStepped: feed(.clockStepped)
         case .seesRefusedDials: feed(.seesRefusedDials)
         case .dialsRefused(let dials): refused(dials)
@@ -154,45 +156,11 @@ extension Driver {
         exit(1)
     }
 
-    /// Closes flows, sessions and records in order, in less than three seconds unless the state is still at work.
-    func finish() {
-        guard stage != .stopping, !isSettling else { return }
-        // A program may have connected, written and exited before this process, or the stack, saw any of it.
-        isSettling = true
-        socketEvents.catchUp()
-        guard let stack, network?.datapath == .slirp else { return close() }
-        stack.settle(atMost: .seconds(1)) { [self] in close() }
-    }
-
-    private func close() {
-        let wasStarting = stage == .starting
-        stage = .stopping
-        if wasStarting { return stopped() }
-        peerListener?.close()
-        let start = NIODeadline.now()
-        leaveState()
-        drain(until: start + .seconds(1), leadingUntil: start + .milliseconds(300))
-    }
-
-    /// Like `finish` without the wait, for a sidecar whose program runs on.
+    /// Resets the flows that are left, and closes sessions and records.
     func stopAtOnce() {
-        isSettling = true
         stage = .stopping
         peerListener?.close()
-        drain(until: .now(), leadingUntil: .now())
-    }
-
-    /// The workload's last bytes may still be on their way: a program may write and exit at once. Its
-    /// sockets are closed by the kernel, so that its flows end by themselves, unless a peer holds one open.
-    private func drain(until deadline: NIODeadline, leadingUntil: NIODeadline) {
         let bound = NIOLoopBound(self, eventLoop: loop)
-        let isLeading = leadsState && .now() < leadingUntil
-        guard !isLeading && flows.isEmpty || .now() >= deadline else {
-            loop.scheduleTask(in: .milliseconds(5)) {
-                bound.value.drain(until: deadline, leadingUntil: leadingUntil)
-            }
-            return
-        }
         loop.scheduleTask(in: .milliseconds(1500)) { bound.value.end() }
         feed(.stop)
     }
@@ -211,9 +179,7 @@ extension Driver {
     private func endAfterSpans() { end() }
 
     private func end() -> Never {
-        if let state, !state.close(atMost: .seconds(2)) {
-            logger.error("the disk is too slow, the next start takes the state's end from its log")
-        }
+        closeState()
         if !records.close(atMost: .milliseconds(500)) {
             logger.error("the disk is too slow, records are lost")
         }

@@ -51,6 +51,7 @@ extension Driver: PeerLinkDelegate {
     func linkEstablished(_ link: PeerLink, _ peer: SessionPeer) {
         counters.handshakes += 1
         handshakes.leave(link.id)
+        link.send(.finishesStreams)
         if !isBorrowing { link.send(.borrows(false)) }
         feed(.linkEstablished(link.id, peer, link.path))
     }
@@ -72,6 +73,7 @@ extension Driver: PeerLinkDelegate {
         if handshakes.leave(link.id) { handshakeFailed(link, reason, detail) }
         guard links.removeValue(forKey: link.id) != nil else { return }
         feed(.linkClosed(link.id, reason, detail: detail))
+        noteLoss(of: link.id, reason)
     }
 
     /// A caller that knew the key didn't become a peer: its version, payload or certificate isn't right, or it

@@ -29,19 +29,42 @@ extension Driver {
         // Most workloads publish nothing: no thread and no tables for them.
         guard portProxy != nil || !rules.entries.isEmpty else { return }
         let lines = rules.entries.map(\.publication)
-        let unused = asksForPorts ? keepPorts(of: lines) : []
+        // After the program's exit the rules still apply to open connections, but no port is opened.
+        let isClosed: Bool = drain != nil && !isGateway
+        let unused = asksForPorts && !isClosed ? keepPorts(of: lines) : []
         // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
         guard credentials != nil else { return }
         do {
             let portProxy = try self.portProxy ?? makePortProxy(isVeth: network?.datapath == .veth)
             self.portProxy = portProxy
-            let sockets = lines.map {
-                asksForPorts ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0)
+            let sockets: [Int32] = lines.map { line in
+                guard !isClosed else {
+                    return closedPorts.first { $0.line.hasSocket(of: line) }?.socket ?? -1
+                }
+                return asksForPorts ? gatewaySockets.socket(of: line) : publishedSocket(for: line)
             }
             portProxy.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
         } catch {
             logger.error("published ports can't be served: \(error)")
         }
+    }
+
+    /// Frees the host's ports for the program's successor.
+    func closePublishedPorts() {
+        guard let portProxy else { return }
+        gatewaySockets.stopAsking()
+        for line in core.portProxyRules.entries.map(\.publication) where line.port.protocol == .tcp {
+            let socket: Int32? =
+                asksForPorts ? gatewaySockets.socket(of: line) : publishedSockets.first(where: line.isServed)
+            if let socket { closedPorts.append((line, socket)) }
+        }
+        for id in clients.keys.sorted() { (flows[id] as? any Association)?.expire() }
+        for socket in publishedDatagrams.keys {
+            socketEvents.unwatch(socket)
+            close(socket)
+        }
+        publishedDatagrams = [:]
+        portProxy.closePorts()
     }
 
     private func makePortProxy(isVeth: Bool) throws(SystemError) -> PortProxy {
@@ -73,7 +96,7 @@ extension Driver {
             return
                 "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
         }
-        guard network != nil, !asksForPorts else { return nil }
+        guard network != nil, !asksForPorts, drain == nil else { return nil }
         for publication in configuration.publish where publishedSocket(for: publication) < 0 {
             return
                 "publish \(publication.spelling): port \(publication.port) of this host can't be opened; a port below "

@@ -100,9 +100,13 @@ extension Driver: StackClientDelegate {
             return
         }
         dialled(flow, local: destination, remote: source) { flow in
-            flow.resetsWorkload = { [weak stack] in stack?.reset(from: destination, to: source) }
-            flow.isResetWaiting = { [weak stack] in stack?.hasCommandsWaiting ?? false }
+            flow.stack = StackConnection(id, from: source, to: destination, in: stack)
+            stackFlows[id] = flow
         }
+    }
+
+    package func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {
+        stackFlows[id]?.stackEnded(isClean: isClean)
     }
 
     // MARK: UDP to virtual addresses
@@ -160,30 +164,8 @@ extension Driver: StackClientDelegate {
     // MARK: Egress
 
     package func stack(_ stack: StackClient, reports egress: EgressReport) {
-        let source = Endpoint(egress.tuple.source)
-        let destination = Endpoint(egress.tuple.destination)
-        switch egress.event {
-        case .opened:
-            feed(
-                .egressAttempted(
-                    source: source, destination: destination, egress.flowProtocol, isAllowed: true))
-        case .refused(_, let attempts):
-            counters.egressRefusals += UInt64(attempts)
-            feed(
-                .egressAttempted(
-                    source: source, destination: destination, egress.flowProtocol, isAllowed: false))
-        case .closed(let end, let sent, let received, _):
-            let reason: CloseReason =
-                switch end {
-                case .finished: .finished
-                case .revoked: .policy
-                case .idle: .idle
-                }
-            feed(
-                .egressEnded(
-                    source: source, destination: destination, egress.flowProtocol, sent: sent,
-                    received: received, reason))
-        }
+        if case .refused(_, let attempts) = egress.event { counters.egressRefusals += UInt64(attempts) }
+        feed(egress.input)
     }
 
     package func stack(_ stack: StackClient, counts counters: StackCounters) { stackCounters = counters }
@@ -207,6 +189,7 @@ extension Driver: StackClientDelegate {
 
     package func stack(_ stack: StackClient, ended reason: String) {
         hasLostStack = true
+        for flow in stackFlows.values { flow.stackEnded(isClean: false) }
         logger.error("the user-space stack ended, the next frame starts it again: \(reason)")
     }
 }

@@ -121,6 +121,19 @@ extension Driver {
         state.send(.leave)
     }
 
+    /// Waits until the state has written its files, and unlocks its directory.
+    func closeState() {
+        guard let state = state.take() else { return }
+        if !state.close(atMost: .seconds(2)) {
+            logger.error("the disk is too slow, the next start takes the state's end from its log")
+        }
+        // A sidecar that is about to exit has nobody left to tell.
+        guard stage != .stopping else { return }
+        state.release()
+        stateSlot = nil
+        leadsState = false
+    }
+
     private func confirmGroup() {
         do { try GroupFile.confirm(in: paths.stateDataDirectory(workload)) } catch {
             logger.warning("the state's group: \(error)")

@@ -105,6 +105,8 @@ final class Driver {
     var earlyRanges: [(EgressRange, MonotonicTime?)] = []
     /// Peers' ports that the workload may dial, on `slirp`.
     var stackListeners: Set<StackListener> = []
+    /// The flows whose sockets lead to the stack.
+    var stackFlows: [StackQuestionID: FlowSocket] = [:]
     var stackDatagrams: [Endpoint: DatagramListener] = [:]
     lazy var resolver = HostResolver(loop: loop)
 
@@ -115,6 +117,8 @@ final class Driver {
 
     var portProxy: PortProxy?
     var publishedSockets: [Int32] = []
+    /// The TCP listeners that were shut down at the program's exit. The port proxy knows its connections' rules by them.
+    var closedPorts: [(line: Publication, socket: Int32)] = []
     let substitutes = SharedSubstituteAddresses()
     /// Whether the launch has no program.
     let isGateway: Bool
@@ -152,6 +156,8 @@ final class Driver {
     var flows: [FlowHandle: any WorkloadFlow] = [:]
     /// The number of flows that have borrowed the caller's connection.
     var borrowedCount = 0
+    /// The number of sockets that still deliver the bytes of an ended flow.
+    var closingCount = 0
     /// Whether peers were told that this sidecar borrows connections.
     var isBorrowing = true
     var deliveries: [FlowHandle: Delivery] = [:]
@@ -198,8 +204,10 @@ final class Driver {
     var isHandlingReset = false
 
     enum Stage { case starting, ready, stopping }
-    /// The workload has ended, and its last traffic is being collected.
-    var isSettling = false
+    /// Set once the program has exited.
+    var drain: DrainState?
+    /// Whether this sidecar has started to end, with its program or for its successor.
+    var isEnding: Bool { drain != nil || stage == .stopping }
 
     init(launch: SidecarStart, configuration: WorkloadConfiguration, loop: any EventLoop, logger: Logger) {
         self.launch = launch

@@ -22,6 +22,12 @@ struct GatewaySockets {
         open.first { $0.line.hasSocket(of: line) }?.descriptor ?? -1
     }
 
+    /// No further socket is asked for or taken.
+    mutating func stopAsking() {
+        retry?.cancel()
+        lines = []
+    }
+
     /// The errno of the last attempt; nil where it is open, or hasn't been tried.
     func failure(of line: Publication) -> Int32? { failed.first { $0.line.hasSocket(of: line) }?.code }
 }

@@ -3,7 +3,6 @@
 import Glibc
 import Identity
 import NIOCore
-import NIOPosix
 import Primitives
 import SidecarProtocol
 import SystemIO
@@ -12,52 +11,47 @@ import Transport
 /// Datagrams of one peer's port to a port of the workload, on a socket bound to the peer's address.
 ///
 /// The workload may answer from another port than was asked, and hear the peer there from then on, as TFTP
-/// does (RFC 1350 §4). So the socket isn't connected; the kernel is told to report refusals all the same.
+/// does (RFC 1350 §4). A `DeliverySocket` allows that.
 ///
 /// Whether anything listens is known only from the answer to a datagram. One that is refused through M
 /// before anything came back goes to 127.0.0.1 inside W, where the workload may listen instead; one that
 /// is refused there too, and by IPv6, or later, ends the association, and the peer's workload hears of it.
-final class InboundAssociation: ChannelInboundHandler, Association {
-    typealias InboundIn = AddressedEnvelope<ByteBuffer>
-
+final class InboundAssociation: SocketHandler, Association {
     let handle: FlowHandle
     private var routes: ArraySlice<WorkloadRoute>
     /// Makes the fallback routes; nil once they are in `routes`.
     private var restOfRoutes: (() -> [WorkloadRoute])?
-    private let loop: any EventLoop
+    private let events: SocketEvents
     private let sockets: NamespaceThread
     private unowned let callerPorts: CallerPorts
     private unowned let owner: any DatagramOwner
 
-    private var context: ChannelHandlerContext?
+    private var socket: DeliverySocket?
     /// The port that was asked.
     private(set) var destination: Endpoint?
     /// This association's key in `callerPorts`.
     private var source: Endpoint?
     /// Writes a datagram for a port of the workload into its TAP; nil where there is a socket.
     private var frames: (([UInt8], UInt16) -> Void)?
-    private var descriptor: Int32 = -1
     /// Other ports of the workload that have answered.
-    private var others: [UInt16: SocketAddress] = [:]
-    /// Where the peer's datagrams go; nil where it names a port that hasn't answered.
-    private var target: SocketAddress?
+    private var others: Set<UInt16> = []
+    /// The port to which the peer's datagrams go; nil if the peer names one that hasn't answered.
+    private var target: UInt16?
     private var link: (any StreamLink)?
     private var stream = StreamID(number: 0)
     /// Datagrams to send again on the next route; nil once the workload has answered.
     private var unanswered: [ByteBuffer]? = []
-    /// Datagrams that came before NIO had the socket.
-    private var held: [ByteBuffer] = []
     private(set) var lastUse = MonotonicTime.current()
     private var isOver = false
 
     init(
-        _ handle: FlowHandle, routes: WorkloadRoutes, loop: any EventLoop,
+        _ handle: FlowHandle, routes: WorkloadRoutes, events: SocketEvents,
         sockets: NamespaceThread, callerPorts: CallerPorts, owner: any DatagramOwner
     ) {
         self.handle = handle
         self.routes = routes.first[...]
         restOfRoutes = routes.rest
-        self.loop = loop
+        self.events = events
         self.sockets = sockets
         self.callerPorts = callerPorts
         self.owner = owner
@@ -69,32 +63,35 @@ final class InboundAssociation: ChannelInboundHandler, Association {
             routes = rest()[...]
             restOfRoutes = nil
         }
-        releasePort()
+        closeSocket()
         guard let route = routes.popFirst() else { return false }
         var kind = route.kind
         kind.use = .datagrams
         let socket = try sockets.take(kind)
         let shares = kind.location == .mesh && !callerPorts.isTaken(from: route.source, to: route.destination)
         if shares { Socket.set(.reuseAddress, on: socket) }
-        let hasOwnPort = Socket.bind(socket, to: route.source) == 0
+        let hasOwnPort = Socket.bind(socket, to: route.datagramSource) == 0
         var code: Int32 = 0
         if !hasOwnPort {
             Socket.set(.reuseAddress, to: 0, on: socket)
             code = Socket.bind(socket, to: Endpoint(route.source.address, 0))
         }
-        if code == 0 { code = InboundAssociation.reportRefusals(socket, isIPv6: kind.isIPv6) }
         guard code == 0 else {
             close(socket)
             throw SystemError("udp to \(route.destination)", code: code)
         }
+        self.socket = DeliverySocket(socket, isIPv6: kind.isIPv6)
+        guard self.socket != nil, events.watchAll(SocketEvents.input, of: socket, for: self) else {
+            let failure = SystemError("udp to \(route.destination)")
+            closeSocket()
+            throw failure
+        }
         destination = route.destination
-        target = route.destination.socketAddress
-        descriptor = socket
+        target = route.destination.port
         if shares, hasOwnPort {
             source = route.source
             if callerPorts.add(self, from: route.source) { narrow() }
         }
-        DatagramListener.serve(socket, self, on: loop)
         return true
     }
 
@@ -103,23 +100,21 @@ final class InboundAssociation: ChannelInboundHandler, Association {
         self.source = source
         self.destination = destination
         self.frames = frames
-        target = destination.socketAddress
+        target = destination.port
         callerPorts.add(self, from: source)
     }
 
     /// Another socket has the same port from now on, and gets all but the answers of the port that was asked.
     func narrow() {
-        if let destination { _ = Socket.connect(descriptor, to: destination) }
+        if let socket, let destination { _ = Socket.connect(socket.descriptor, to: destination) }
     }
 
-    private func releasePort() {
+    private func closeSocket() {
         if let source { callerPorts.remove(self, from: source) }
         source = nil
-    }
-
-    /// The kernel tells of refused datagrams on a socket that isn't connected only where it is asked to.
-    private static func reportRefusals(_ socket: Int32, isIPv6: Bool) -> Int32 {
-        Socket.set(isIPv6 ? .ipv6ReceiveErrors : .receiveErrors, on: socket) ? 0 : errno
+        guard let socket = socket.take() else { return }
+        events.forget(socket.descriptor)
+        close(socket.descriptor)
     }
 
     func join(_ link: any StreamLink, _ stream: StreamID) {
@@ -129,54 +124,39 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     // MARK: From the workload
 
-    func handlerAdded(context: ChannelHandlerContext) {
-        self.context = context
-        if isOver { return context.close(promise: nil) }
-        for bytes in held { write(bytes) }
-        held = []
-        context.flush()
-    }
-
-    func handlerRemoved(context: ChannelHandlerContext) {
-        if self.context === context { self.context = nil }
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let datagram = unwrapInboundIn(data)
-        if let port = Endpoint(datagram.remoteAddress)?.port { answer(datagram.data, fromPort: port) }
+    func ready(_ happened: UInt32) {
+        let room: UnsafeMutableRawBufferPointer = events.scratch
+        // Other sockets have their turn after so many datagrams.
+        for _ in 0..<64 {
+            switch socket?.receive(into: room) {
+            case .datagram(let count, let port)?: answer(ByteBuffer(bytes: room[..<count]), fromPort: port)
+            case .refused?: return refused()
+            case .nothing?, nil:
+                if happened & SocketEvents.failed != 0 { socket?.clearErrors() }
+                return
+            }
+        }
     }
 
     func answer(_ bytes: ByteBuffer, fromPort port: UInt16) {
         guard !isOver, let destination else { return }
-        if port != destination.port, others[port] == nil {
+        if port != destination.port, !others.contains(port) {
             guard others.count < Limits.answeringPortsMaximum else { return }
-            others[port] = Endpoint(destination.address, port).socketAddress
+            others.insert(port)
         }
         lastUse = MonotonicTime.current()
         unanswered = nil
         link?.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard context === self.context else { return }
-        // A reported error stays with the socket, and wakes the loop, until it is read.
-        var byte: UInt8 = 0
-        while recv(descriptor, &byte, 1, Int32(MSG_ERRQUEUE) | Int32(MSG_DONTWAIT)) >= 0 {}
-        guard !isOver, let error = error as? IOError, error.errnoCode == ECONNREFUSED else {
-            return
+    /// Nothing listens at the end of the current route.
+    private func refused() {
+        guard let again = unanswered, (try? open()) == true else {
+            link?.reset(stream, .workloadRefused)
+            return end(.workloadRefused)
         }
-        if let again = unanswered, (try? openNext(again)) == true { return }
-        link?.reset(stream, .workloadRefused)
-        end(.workloadRefused)
-    }
-
-    private func openNext(_ again: [ByteBuffer]) throws(SystemError) -> Bool {
-        let old = context
-        context = nil
-        held = again
         unanswered = []
-        defer { old?.close(promise: nil) }
-        return try open()
+        for bytes in again { write(bytes) }
     }
 
     // MARK: From the peer
@@ -186,28 +166,24 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     func receiveDatagram(_ bytes: ByteBuffer) {
         guard !isOver else { return }
         lastUse = MonotonicTime.current()
-        if let frames {
-            if let port = target?.port { frames(Array(bytes.readableBytesView), UInt16(port)) }
-        } else if context == nil {
-            if held.count < Limits.waitingDatagramsMaximum { held.append(bytes) }
-        } else {
-            write(bytes)
-        }
+        guard let frames else { return write(bytes) }
+        if let target { frames(Array(bytes.readableBytesView), target) }
     }
 
     func datagramsFollow(ofPort port: UInt16) {
-        target = port == destination?.port ? destination?.socketAddress : others[port]
+        target = port == destination?.port || others.contains(port) ? port : nil
     }
 
-    func receiveComplete() { context?.flush() }
-
     private func write(_ bytes: ByteBuffer) {
-        guard let context, context.channel.isWritable, let target else { return }
+        guard let socket, let destination, let target else { return }
         if let count = unanswered?.count, count < 4 {
+            // A slice would keep the whole buffer of the session's read.
             unanswered?.append(ByteBuffer(bytes: bytes.readableBytesView))
         }
-        context.write(
-            NIOAny(AddressedEnvelope(remoteAddress: target, data: bytes)), promise: nil)
+        let isSent: Bool = bytes.withUnsafeReadableBytes {
+            socket.send($0, to: Endpoint(destination.address, target))
+        }
+        if !isSent { refused() }
     }
 
     func receiveEnd() { receiveReset(.finished) }
@@ -223,9 +199,8 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     func cut(_ reason: CloseReason) {
         isOver = true
-        releasePort()
+        closeSocket()
         link = nil
-        context?.close(promise: nil)
     }
 
     func expire() {
@@ -235,6 +210,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     }
 
     private func end(_ reason: CloseReason) {
+        guard !isOver else { return }
         cut(reason)
         owner.flowEnded(self, reason)
     }

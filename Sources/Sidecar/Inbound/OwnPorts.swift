@@ -6,7 +6,6 @@
 import Glibc
 import Identity
 import NIOCore
-import NIOPosix
 import SystemIO
 import Transport
 import Workloads
@@ -69,6 +68,7 @@ final class OwnPorts {
     private func accept(at endpoint: Endpoint, _ port: UInt16) {
         guard let listener = listeners[endpoint] else { return }
         while let (connection, source) = Socket.accept(from: listener.socket) {
+            Socket.resetOnClose(connection)
             if source?.address == endpoint.address { listener.expected -= 1 }
             lead(connection, from: source ?? endpoint, to: port, own: endpoint)
         }
@@ -91,72 +91,39 @@ final class OwnPorts {
         let routes =
             addresses.map { WorkloadRoute.local($0, from: source, to: port) }
             + [.local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)]
-        let loop = events.eventLoop
-        WorkloadConnector(routes: WorkloadRoutes(routes), loop: loop, sockets: sockets) { outcome in
+        WorkloadConnector(routes: WorkloadRoutes(routes), loop: events.eventLoop, sockets: sockets) {
+            [events] outcome in
             guard case .connected(let server) = outcome else { return Socket.abort(connection) }
-            ConnectionEnd.join(connection, server, on: loop)
+            OwnConnection(server: server, events: events).start(client: connection)
         }.start()
     }
 }
 
-/// The handler of either of two connections that pass their bytes to each other.
-private final class ConnectionEnd: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
+/// A connection of the program to itself, which keeps itself alive until both sockets are closed.
+private final class OwnConnection: SocketRelayDelegate {
+    private let relay: SocketRelay
+    private var retained: OwnConnection?
 
-    private weak var other: ConnectionEnd?
-    private var context: ChannelHandlerContext?
-    /// All that the other end has read has been written here.
-    private var isFinished = false
-
-    static func join(_ first: Int32, _ second: Int32, on loop: any EventLoop) {
-        let ends = [ConnectionEnd(), ConnectionEnd()]
-        (ends[0].other, ends[1].other) = (ends[1], ends[0])
-        let bound = NIOLoopBound(ends, eventLoop: loop)
-        let channels = [first, second].enumerated().map { index, socket in
-            ClientBootstrap(group: loop)
-                .channelOption(.autoRead, value: false)
-                .channelOption(.allowRemoteHalfClosure, value: true)
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        try channel.pipeline.syncOperations.addHandler(bound.value[index])
-                    }
-                }
-                .withConnectedSocket(socket)
-        }
-        channels[0].and(channels[1]).whenComplete { result in
-            for end in bound.value {
-                if case .success = result { end.context?.read() } else { end.context?.close(promise: nil) }
-            }
-        }
+    init(server: Int32, events: SocketEvents) {
+        relay = SocketRelay(callee: server, events: events)
+        relay.delegate = self
     }
 
-    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
-
-    func handlerRemoved(context: ChannelHandlerContext) {
-        self.context = nil
-        // The other one may still have bytes to write.
-        guard let rest = other?.context else { return }
-        let channel = rest.channel
-        rest.writeAndFlush(NIOAny(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
+    func start(client: Int32) {
+        retained = self
+        relay.start(caller: client)
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        other?.context?.write(data, promise: nil)
+    func relay(admits count: Int, from side: SocketRelay.Side) -> Bool { true }
+
+    func relayFinished() {
+        relay.close(isReset: false)
+        retained = nil
     }
 
-    /// Reads on once the other end has taken it all.
-    func channelReadComplete(context: ChannelHandlerContext) {
-        let channel = context.channel
-        other?.context?.writeAndFlush(NIOAny(ByteBuffer())).whenSuccess { channel.read() }
+    func relayFailed(at side: SocketRelay.Side, error: Int32) {
+        relay.takeRemainder(of: side, error: error, isReset: true)?.start()
+        relay.close(isReset: true)
+        retained = nil
     }
-
-    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard event as? ChannelEvent == .inputClosed, let other else { return }
-        other.context?.writeAndFlush(NIOAny(ByteBuffer())).assumeIsolated().whenComplete { [self] _ in
-            other.isFinished = true
-            other.context?.close(mode: isFinished ? .all : .output, promise: nil)
-        }
-    }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 }

@@ -12,10 +12,10 @@ import Transport
 ///
 /// The next route is tried only when the kernel refused the connection: nothing listens there. On one machine a connection is
 /// made inside connect(2), or nearly so, and the second call says so; a full backlog is the exception, for which the socket is
-/// checked again at growing intervals.
+/// checked again at growing intervals, until the kernel gives up or the attempt is cancelled.
 final class WorkloadConnector {
     enum Outcome {
-        /// A connected socket, which the receiver owns.
+        /// A connected socket that is reset on close, which the receiver owns.
         case connected(Int32)
         case failed(CloseReason)
     }
@@ -26,7 +26,6 @@ final class WorkloadConnector {
     private var routes: ArraySlice<WorkloadRoute>
     private var triedRest = false
     private var round = 0
-    private let deadline: NIODeadline
     /// Until then a refusal means that the program is still starting.
     private let retryDeadline: NIODeadline
     private var refusalDelay = TimeAmount.milliseconds(1)
@@ -48,7 +47,6 @@ final class WorkloadConnector {
         self.loop = loop
         self.sockets = sockets
         self.completion = completion
-        deadline = .now() + .seconds(10)
     }
 
     /// Calls the completion, at once where the workload is quick.
@@ -124,6 +122,7 @@ final class WorkloadConnector {
     /// Nil where `source` can't be used.
     private func open(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError) -> Attempt? {
         let socket = try sockets.take(route.kind)
+        Socket.resetOnClose(socket)
         var code = Socket.bind(socket, to: source)
         if code == 0 {
             code = Socket.connect(socket, to: route.destination)
@@ -151,7 +150,7 @@ final class WorkloadConnector {
         pending = -1
         switch Socket.connect(socket, to: route.destination) {
         case 0, EISCONN: complete(.connected(socket))
-        case EALREADY where .now() < deadline, EINPROGRESS where .now() < deadline:
+        case EALREADY, EINPROGRESS:
             let next = min(delay.nanoseconds * 2, 50_000_000)
             wait(for: socket, route, delay: .nanoseconds(next))
         case ECONNREFUSED:

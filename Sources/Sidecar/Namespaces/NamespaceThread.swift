@@ -233,8 +233,7 @@ private enum SocketMaker {
             // Or from a port on which its caller listens, too, so that there is a listener for it here.
             if kind.use == .streams { Socket.set(.general(SO_REUSEPORT), on: descriptor) }
             Socket.set(.bindAddressNoPort, on: descriptor)
-            // Urgent data would else be taken out of the stream, and never read.
-            Socket.set(.general(SO_OOBINLINE), on: descriptor)
+            Socket.set(.urgentInline, on: descriptor)
         case .datagrams, .errors, .diagnosis, .packets: break
         }
         // An address that a local route makes ours isn't one of a device, and couldn't be bound else.

@@ -53,7 +53,7 @@ final class DatagramListener: ChannelInboundHandler {
         DatagramListener.serve(socket, self, on: loop)
     }
 
-    static func serve(_ socket: Int32, _ handler: any ChannelInboundHandler, on loop: any EventLoop) {
+    private static func serve(_ socket: Int32, _ handler: any ChannelInboundHandler, on loop: any EventLoop) {
         let bound = NIOLoopBound(handler, eventLoop: loop)
         DatagramBootstrap(group: loop)
             .channelInitializer { channel in

@@ -26,36 +26,36 @@ extension PortProxy {
                 return dial(connection)
             }
             if events & UInt32(MESH_READY_OUT) != 0 {
+                let number: UInt64 = connection.pointee.number
                 joined(connection)
+                guard connection.pointee.number == number else { return }
                 // This event reported the socket's readiness, and it won't be reported again.
                 _ = move(connection, isFromClient: false, isToTheEnd: true)
             }
             return
+        case .resetting: return
         case .open: break
         }
         let isClient = descriptor == connection.pointee.client
         let number = connection.pointee.number
+        if events & UInt32(MESH_READY_ERR) != 0, Socket.hasFailed(descriptor) {
+            _ = fail(connection, isClient: isClient, error: 0)
+            return
+        }
         if events & UInt32(MESH_READY_OUT) != 0, !flush(connection, toClient: isClient) { return }
         if events & ~UInt32(MESH_READY_OUT) != 0, connection.pointee.number == number {
-            _ = move(connection, isFromClient: isClient, isToTheEnd: events & PortProxy.ended != 0)
+            _ = move(connection, isFromClient: isClient, isToTheEnd: events & PortProxy.readsUntilEmpty != 0)
         }
     }
 
     /// Sends the buffered bytes, and then the other side's new input. False: the connection is over.
     func flush(_ connection: UnsafeMutablePointer<PortProxyConnection>, toClient: Bool) -> Bool {
-        if toClient {
-            if connection.pointee.toClient.isEmpty { return true }
-            guard connection.pointee.toClient.send(to: connection.pointee.client) else {
-                return fail(connection)
-            }
-            if !connection.pointee.toClient.isEmpty { return true }
-        } else {
-            if connection.pointee.toWorkload.isEmpty { return true }
-            guard connection.pointee.toWorkload.send(to: connection.pointee.workload) else {
-                return fail(connection)
-            }
-            if !connection.pointee.toWorkload.isEmpty { return true }
+        if connection.pointee[unsent: toClient].isEmpty { return true }
+        let socket: Int32 = connection.pointee[socket: toClient]
+        guard connection.pointee[unsent: toClient].send(to: socket) else {
+            return fail(connection, isClient: toClient, error: errno)
         }
+        if !connection.pointee[unsent: toClient].isEmpty { return true }
         return move(connection, isFromClient: !toClient, isToTheEnd: true)
     }
 
@@ -65,28 +65,25 @@ extension PortProxy {
     func move(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool, isToTheEnd: Bool
     ) -> Bool {
+        guard connection.pointee.stage == .open else { return false }
         // Each of a bulk stream's events would add one more turn to every round.
-        guard !connection.pointee[isQueued: isFromClient] else { return true }
-        let from = isFromClient ? connection.pointee.client : connection.pointee.workload
-        let to = isFromClient ? connection.pointee.workload : connection.pointee.client
+        guard !connection.pointee[isQueued: isFromClient], !connection.pointee[hasEnded: isFromClient] else {
+            return true
+        }
+        let from: Int32 = connection.pointee[socket: isFromClient]
+        let to: Int32 = connection.pointee[socket: !isFromClient]
         var passed = 0
-        while isFromClient ? connection.pointee.toWorkload.isEmpty : connection.pointee.toClient.isEmpty {
+        while connection.pointee[unsent: !isFromClient].isEmpty {
             let count = recv(from, scratch.baseAddress!, PortProxy.scratchBytes, 0)
             if count > 0 {
                 let sent = send(to, scratch.baseAddress!, count, Int32(MSG_NOSIGNAL))
-                if isFromClient {
-                    connection.pointee.received &+= UInt64(count)
-                } else {
-                    connection.pointee.sent &+= UInt64(count)
-                }
+                connection.pointee.count(count, isFromClient: isFromClient)
                 if sent < count {
-                    guard sent >= 0 || errno == EAGAIN else { return fail(connection) }
-                    let rest = UnsafeRawBufferPointer(rebasing: scratch[max(0, sent)..<count])
-                    if isFromClient {
-                        connection.pointee.toWorkload.append(rest)
-                    } else {
-                        connection.pointee.toClient.append(rest)
+                    guard sent >= 0 || errno == EAGAIN else {
+                        return fail(connection, isClient: !isFromClient, error: errno)
                     }
+                    connection.pointee[unsent: !isFromClient].append(
+                        UnsafeRawBufferPointer(rebasing: scratch[max(0, sent)..<count]))
                     return true
                 }
                 if count < PortProxy.scratchBytes, !isToTheEnd { return true }
@@ -101,28 +98,9 @@ extension PortProxy {
             } else if errno == EAGAIN {
                 return true
             } else if errno != EINTR {
-                return fail(connection)
+                return fail(connection, isClient: isFromClient, error: errno)
             }
         }
         return true
-    }
-
-    /// Handles one side's half-close. The other direction stays open.
-    func ended(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool) -> Bool {
-        if isClient {
-            connection.pointee.hasClientEnded = true
-            shutdown(connection.pointee.workload, Int32(SHUT_WR))
-        } else {
-            connection.pointee.hasWorkloadEnded = true
-            shutdown(connection.pointee.client, Int32(SHUT_WR))
-        }
-        guard connection.pointee.hasClientEnded, connection.pointee.hasWorkloadEnded else { return true }
-        end(connection, .finished, isReset: false)
-        return false
-    }
-
-    func fail(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> Bool {
-        end(connection, .workloadReset, isReset: true)
-        return false
     }
 }

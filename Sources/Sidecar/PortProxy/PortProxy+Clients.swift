@@ -21,6 +21,7 @@ extension PortProxy {
                 }
                 return
             }
+            Socket.resetOnClose(socket)
             guard let entry = listeners[index].entry, Int(socket) < descriptorsMaximum else {
                 Socket.abort(socket)
                 continue
@@ -162,6 +163,7 @@ extension PortProxy {
             close(socket)
             return EMFILE
         }
+        Socket.resetOnClose(socket)
         var code = Socket.bind(socket, to: way.source)
         if code == EADDRINUSE { code = Socket.bind(socket, to: Endpoint(way.source.address, 0)) }
         if code == 0 {
@@ -209,8 +211,11 @@ extension PortProxy {
         }
         connection.pointee.stage = .open
         header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
-        _ = connection.pointee.toWorkload.send(to: connection.pointee.workload)
         note(.opened, connection)
+        guard connection.pointee.toWorkload.send(to: connection.pointee.workload) else {
+            _ = fail(connection, isClient: false, error: errno)
+            return
+        }
         // epoll reports pending input at once. A client that sent a PROXY header is registered already, so it is read here.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
         if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {

@@ -21,6 +21,7 @@ import Glibc
 import Identity
 import Logging
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Synchronization
 import SystemIO
@@ -79,6 +80,7 @@ final class PortProxy: @unchecked Sendable {
     /// Connections whose program isn't there yet.
     var waiting: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
     var awaitingHeader: [(UnsafeMutablePointer<PortProxyConnection>, UInt64)] = []
+    var resets: [PendingReset] = []
     var nextFullWarning = MonotonicTime(nanoseconds: 0)
     /// Clients that were refused since the last rules; one record each.
     var refused: Set<IPAddress> = []
@@ -86,9 +88,10 @@ final class PortProxy: @unchecked Sendable {
     let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: PortProxy.scratchBytes, alignment: 64)
 
     static let scratchBytes = 128 << 10
-    /// EPOLLIN, EPOLLOUT, EPOLLRDHUP and EPOLLET.
-    static let both: UInt32 = 1 | 4 | 0x2000 | 1 << 31
-    static let ended: UInt32 = 0x2000 | UInt32(MESH_READY_ERR) | UInt32(MESH_READY_HUP)
+    /// EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLLET and urgent data.
+    static let both: UInt32 = 1 | 4 | 0x2000 | 1 << 31 | SocketEvents.urgent
+    /// After these events a short read isn't the last one.
+    static let readsUntilEmpty: UInt32 = SocketEvents.ended | SocketEvents.urgent
 
     init(
         sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false,
@@ -151,23 +154,30 @@ final class PortProxy: @unchecked Sendable {
 
     /// The clients that are connected to the own program at this moment.
     func look() -> [PortProxyReport] {
-        let answer = Answer()
-        post { [self] in
+        let reports: [PortProxyReport]? = ask { [self] in
             var clients: [PortProxyReport] = []
-            for descriptor in 0..<highestDescriptor + 1 {
-                guard let connection = byDescriptor[descriptor], connection.pointee.stage == .open,
-                    Int(connection.pointee.client) == descriptor
-                else { continue }
+            forEachConnection { connection in
+                guard connection.pointee.hasReachedProgram else { return }
                 clients.append(report(.opened, connection, since: MonotonicTime.current()))
             }
-            answer.give(clients + datagrams.all)
+            return clients + datagrams.all
         }
-        return answer.take() ?? []
+        return reports ?? []
+    }
+
+    /// Runs `work` on the thread, and waits until its reports are on their way. Returns nil if the thread takes too long.
+    func ask<Value>(_ work: @escaping () -> Value) -> Value? {
+        let answer = Answer<Value>()
+        post { [self] in
+            let value: Value = work()
+            tellCore()
+            answer.give(value)
+        }
+        return answer.take()
     }
 
     /// The thread's answer to a caller that waits for it.
-    private final class Answer: @unchecked Sendable {
-        typealias Value = [PortProxyReport]
+    private final class Answer<Value>: @unchecked Sendable {
         private let lock = ThreadLock()
         private var value: Value?
 
@@ -207,7 +217,7 @@ final class PortProxy: @unchecked Sendable {
 
     var pause: Int32 {
         if !again.isEmpty { return 0 }
-        if !waiting.isEmpty || listeners.contains(where: \.isFull) { return 5 }
+        if !waiting.isEmpty || !resets.isEmpty || listeners.contains(where: \.isFull) { return 5 }
         return awaitingHeader.isEmpty && datagrams.isEmpty ? -1 : 1_000
     }
 
@@ -230,7 +240,16 @@ final class PortProxy: @unchecked Sendable {
         if let index = listeners.firstIndex(where: { $0.descriptor == descriptor && $0.isOpen }) {
             if listeners[index].isStream { accept(index) } else { datagrams.receive(index) }
         } else {
-            datagrams.answer(descriptor)
+            datagrams.answer(descriptor, hasError: readiness.events & UInt32(MESH_READY_ERR) != 0)
+        }
+    }
+
+    /// `body` may end the connection.
+    func forEachConnection(_ body: (UnsafeMutablePointer<PortProxyConnection>) -> Void) {
+        for descriptor in 0..<highestDescriptor + 1 {
+            guard let connection = byDescriptor[descriptor], Int(connection.pointee.client) == descriptor
+            else { continue }
+            body(connection)
         }
     }
 
@@ -261,9 +280,7 @@ final class PortProxy: @unchecked Sendable {
             }
         }
         for index in listeners.indices { listen(index, listeners[index].entry != nil) }
-        for descriptor in 0..<highestDescriptor + 1 {
-            guard let connection = byDescriptor[descriptor], Int(connection.pointee.client) == descriptor
-            else { continue }
+        forEachConnection { connection in
             let decision = decision(of: connection)
             if !decision.isAllowed { end(connection, decision.reason, isReset: true) }
         }
@@ -276,7 +293,10 @@ final class PortProxy: @unchecked Sendable {
         guard socket.isOpen != isWanted, !hasStopped else { return }
         listeners[index].isOpen = isWanted
         listeners[index].isFull = false
-        if socket.isStream, isWanted { _ = Socket.listen(socket.descriptor, backlog: 4_096) }
+        if socket.isStream, isWanted {
+            Socket.set(.urgentInline, on: socket.descriptor)
+            _ = Socket.listen(socket.descriptor, backlog: 4_096)
+        }
         if isWanted {
             _ = mesh_epoll_want(epoll, socket.descriptor, UInt32(MESH_READY_IN), 0)
         } else {
@@ -315,6 +335,7 @@ final class PortProxy: @unchecked Sendable {
                 return true
             }
         }
+        if !resets.isEmpty { continueResets(at: now) }
         datagrams.sweep(at: now)
         acceptAgain()
     }
@@ -322,7 +343,7 @@ final class PortProxy: @unchecked Sendable {
     // MARK: The end
 
     func end(_ connection: UnsafeMutablePointer<PortProxyConnection>, _ reason: CloseReason, isReset: Bool) {
-        if connection.pointee.stage == .open { note(.closed(reason), connection) }
+        if connection.pointee.hasReachedProgram { note(.closed(reason), connection) }
         drop(connection, isReset: isReset)
     }
 

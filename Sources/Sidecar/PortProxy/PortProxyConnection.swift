@@ -14,6 +14,8 @@ struct PortProxyConnection {
         /// The workload hasn't answered yet.
         case connecting
         case open
+        /// One side has reset its connection, and the other is getting its last bytes.
+        case resetting
     }
 
     /// Tells it from an earlier connection in the same memory.
@@ -44,6 +46,25 @@ struct PortProxyConnection {
         self.source = source
         self.stage = stage
         self.since = since
+    }
+
+    var hasReachedProgram: Bool { stage == .open || stage == .resetting }
+
+    mutating func count(_ bytes: Int, isFromClient: Bool) {
+        if isFromClient { received &+= UInt64(bytes) } else { sent &+= UInt64(bytes) }
+    }
+
+    subscript(socket isClient: Bool) -> Int32 { isClient ? client : workload }
+
+    /// The bytes that wait for that side.
+    subscript(unsent isClient: Bool) -> PortProxyBuffer {
+        get { isClient ? toClient : toWorkload }
+        set { if isClient { toClient = newValue } else { toWorkload = newValue } }
+    }
+
+    subscript(hasEnded isClient: Bool) -> Bool {
+        get { isClient ? hasClientEnded : hasWorkloadEnded }
+        set { if isClient { hasClientEnded = newValue } else { hasWorkloadEnded = newValue } }
     }
 
     subscript(isQueued isClient: Bool) -> Bool {
@@ -93,6 +114,10 @@ struct PortProxyBuffer {
 
     var isEmpty: Bool { start == end }
     var count: Int { end - start }
+    /// Valid until the buffer changes.
+    var pending: UnsafeRawBufferPointer {
+        UnsafeRawBufferPointer(start: bytes.map { $0 + start }, count: count)
+    }
 
     mutating func append(_ more: UnsafeRawBufferPointer) {
         guard !more.isEmpty else { return }
@@ -103,7 +128,7 @@ struct PortProxyBuffer {
         (bytes, end, start) = (grown, count + more.count, 0)
     }
 
-    /// Sends what there is. False: the socket has failed.
+    /// Sends what there is. False with errno: the socket has failed.
     mutating func send(to socket: Int32) -> Bool {
         while let bytes, start < end {
             let sent = Glibc.send(socket, bytes + start, end - start, Int32(MSG_NOSIGNAL))

@@ -23,8 +23,11 @@ final class PortProxyDatagrams {
         let since: MonotonicTime
         /// Where answers go, and from which address of the host.
         var ends: mesh_datagram_ends
-        var socket: Int32 = -1
+        /// Nil after the current route was refused, or couldn't be opened.
+        var delivery: (socket: DeliverySocket, destination: Endpoint)?
         var route = PortProxyRoute.standIn
+        /// Whether the program has answered by the current route.
+        var isAnswered = false
         var lastUse: MonotonicTime
         var sent: UInt64 = 0
         var received: UInt64 = 0
@@ -75,29 +78,50 @@ final class PortProxyDatagrams {
         }
     }
 
+    /// Tries each route at most once, starting with the current one, since the program may start to listen at any time.
     private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
-        // A port without a listener is only reported when the next datagram is sent.
-        for _ in 0..<3 where association.socket >= 0 {
-            if send(association.socket, bytes, count, Int32(MSG_NOSIGNAL)) >= 0 { return }
-            guard errno == ECONNREFUSED, tryNext(association) else { return }
+        for _ in PortProxyRoute.allCases {
+            if association.delivery == nil { open(association) }
+            if let (socket, destination) = association.delivery,
+                socket.send(UnsafeRawBufferPointer(start: bytes, count: count), to: destination),
+                association.isAnswered || !socket.takeRefusal()
+            {
+                return
+            }
+            leaveRoute(association)
+            if association.route == firstRoute(for: association.key.client) { return }
         }
     }
 
     /// Forwards the program's answers.
-    func answer(_ socket: Int32) {
-        guard let association = bySocket[socket] else { return }
-        let bytes = portProxy.scratch.baseAddress!
+    func answer(_ descriptor: Int32, hasError: Bool = false) {
+        guard let association = bySocket[descriptor], let (socket, destination) = association.delivery else {
+            return
+        }
         for _ in 0..<64 {
-            let count = recv(socket, bytes, PortProxy.scratchBytes, 0)
-            if count < 0 {
-                if errno == ECONNREFUSED { _ = tryNext(association) }
+            switch socket.receive(into: portProxy.scratch) {
+            case .datagram(let count, destination.port):
+                association.isAnswered = true
+                association.lastUse = MonotonicTime.current()
+                association.sent &+= UInt64(count)
+                _ = mesh_answer_datagram(
+                    portProxy.listeners[association.key.listener].descriptor, portProxy.scratch.baseAddress,
+                    count,
+                    &association.ends)
+            // The host has no socket for answers from other ports.
+            case .datagram: continue
+            case .refused: return leaveRoute(association)
+            case .nothing:
+                if hasError { socket.clearErrors() }
                 return
             }
-            association.lastUse = MonotonicTime.current()
-            association.sent &+= UInt64(count)
-            _ = mesh_answer_datagram(
-                portProxy.listeners[association.key.listener].descriptor, bytes, count, &association.ends)
         }
+    }
+
+    /// Forwards the exited program's last answers, and ends every association.
+    func endAll() {
+        for descriptor in Array(bySocket.keys) { answer(descriptor) }
+        for association in Array(associations.values) { end(association, .shutdown) }
     }
 
     private func association(_ listener: Int, _ client: Endpoint, _ ends: mesh_datagram_ends) -> Association?
@@ -119,53 +143,46 @@ final class PortProxyDatagrams {
             return nil
         }
         let association = Association(key, port, rule: decision.rule, ends: ends, at: MonotonicTime.current())
-        if portProxy.servesSites {
-            association.route = portProxy.ways.isSeenAsItself(client) ? .client : .loopback
-        }
-        open(association)
-        guard association.socket >= 0 else { return nil }
+        association.route = firstRoute(for: client)
         associations[key] = association
         portProxy.reports.append(PortProxyReport(.opened, client: client, port: port, rule: decision.rule))
         return association
     }
 
-    /// Tries the next route, since nobody listens where the last datagram went. False: none is left; the next datagram starts
-    /// over.
-    private func tryNext(_ association: Association) -> Bool {
-        guard association.sent == 0 else { return false }
-        let next = association.route.next
-        association.route = next ?? .standIn
-        open(association)
-        return next != nil
+    private func firstRoute(for client: Endpoint) -> PortProxyRoute {
+        guard portProxy.servesSites else { return .standIn }
+        return portProxy.ways.isSeenAsItself(client) ? .client : .loopback
     }
 
-    /// A new socket, by the route that is next.
-    private func open(_ association: Association) {
+    /// Nothing listens at the end of the current route. A route that has worked before starts the search again.
+    private func leaveRoute(_ association: Association) {
+        let next: PortProxyRoute? = association.isAnswered ? nil : association.route.next
+        association.route = next ?? firstRoute(for: association.key.client)
+        association.isAnswered = false
         close(association)
+    }
+
+    private func open(_ association: Association) {
         guard
             let way = portProxy.ways.way(
                 for: association.key.client, by: association.route, to: association.port.port)
         else { return }
         var kind = way.kind
         kind.use = .datagrams
-        guard let socket = try? portProxy.sockets.take(kind) else { return }
-        if Socket.bind(socket, to: way.source) != 0 {
-            _ = Socket.bind(socket, to: Endpoint(way.source.address, 0))
+        guard let descriptor = try? portProxy.sockets.take(kind) else { return }
+        if Socket.bind(descriptor, to: way.datagramSource) != 0 {
+            _ = Socket.bind(descriptor, to: Endpoint(way.source.address, 0))
         }
-        guard Socket.connect(socket, to: way.destination) == 0 else {
-            Glibc.close(socket)
-            return
-        }
-        association.socket = socket
-        bySocket[socket] = association
-        _ = mesh_epoll_want(portProxy.epoll, socket, UInt32(MESH_READY_IN), 0)
+        guard let socket = DeliverySocket(descriptor, isIPv6: kind.isIPv6) else { return }
+        association.delivery = (socket, way.destination)
+        bySocket[descriptor] = association
+        _ = mesh_epoll_want(portProxy.epoll, descriptor, UInt32(MESH_READY_IN), 0)
     }
 
     private func close(_ association: Association) {
-        guard association.socket >= 0 else { return }
-        bySocket[association.socket] = nil
-        Glibc.close(association.socket)
-        association.socket = -1
+        guard let descriptor = association.delivery.take()?.socket.descriptor else { return }
+        bySocket[descriptor] = nil
+        Glibc.close(descriptor)
     }
 
     private func end(_ association: Association, _ reason: CloseReason) {

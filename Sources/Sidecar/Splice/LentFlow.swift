@@ -8,13 +8,16 @@ import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
-final class LentFlow: WorkloadFlow, FlowMeter {
+final class LentFlow: ConnectionFlow, FlowMeter {
     let handle: FlowHandle
     private unowned let owner: any FlowOwner
     /// -1 once it is closed.
     private(set) var socket: Int32
+    private var link: (any StreamLink)?
+    private var stream = StreamID(number: 0)
     private var account: FlowAccount?
     /// The final byte counts.
     private var counted: (sent: UInt64, received: UInt64)?
@@ -28,15 +31,37 @@ final class LentFlow: WorkloadFlow, FlowMeter {
 
     deinit { if socket >= 0 { close(socket) } }
 
-    func join(_ link: any StreamLink, _ stream: StreamID) {}
+    /// Call it before the socket is lent.
+    func join(_ link: any StreamLink, _ stream: StreamID) {
+        self.link = link
+        self.stream = stream
+        // A sidecar of an earlier release takes this option for a reset by this one, and never clears it.
+        if !link.finishesStreams { Socket.resetOnClose(socket, false) }
+    }
 
     func cut(_ reason: CloseReason) {
         guard socket >= 0 else { return }
         counted = counted ?? count()
-        // The other sidecar has shut both halves down.
+        link = nil
+        // The other sidecar has sent the FIN, or the own program has exited.
         if reason != .finished { _ = mesh_reset(socket) }
         close(socket)
         socket = -1
+    }
+
+    // MARK: After the program's exit
+
+    var undeliveredByteCount: Int { socket < 0 ? 0 : Socket.unreadByteCount(of: socket) }
+
+    func finishIfDelivered() -> Bool {
+        guard let link, link.finishesStreams, link.isAccepted(stream), read()?.end != MESH_PEER_GOES_ON,
+            undeliveredByteCount == 0
+        else { return false }
+        link.reset(stream, .finished)
+        // The account that would say so isn't awaited.
+        account = FlowAccount(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
+        receiveReset(.finished)
+        return true
     }
 
     // MARK: Byte counts
@@ -47,13 +72,18 @@ final class LentFlow: WorkloadFlow, FlowMeter {
 
     /// The bytes that the workload has sent and received.
     private func count() -> (sent: UInt64, received: UInt64) {
-        var toWorkload = UInt64(0)
-        var fromWorkload = UInt64(0)
-        var end = MESH_PEER_GOES_ON
-        guard mesh_count_bytes(socket, &toWorkload, &fromWorkload, &end) == 0 else { return (0, 0) }
+        guard let (toWorkload, fromWorkload, end) = read() else { return (0, 0) }
         let hasEnded =
             end == MESH_PEER_END_UNKNOWN ? account?.hasCallerEnded == true : end == MESH_PEER_HAS_ENDED
         return (fromWorkload - (hasEnded && fromWorkload > 0 ? 1 : 0), toWorkload)
+    }
+
+    private func read() -> (toWorkload: UInt64, fromWorkload: UInt64, end: mesh_peer_end)? {
+        var toWorkload = UInt64(0)
+        var fromWorkload = UInt64(0)
+        var end = MESH_PEER_GOES_ON
+        guard mesh_count_bytes(socket, &toWorkload, &fromWorkload, &end) == 0 else { return nil }
+        return (toWorkload, fromWorkload, end)
     }
 
     // MARK: From the peer

@@ -37,7 +37,8 @@ final class StateService: SocketHandler, TurnHandler {
     private(set) var confinementFailures = 0
     private(set) var settings: StateSettings?
 
-    private let directory: StateDirectory
+    /// Nil once it is released.
+    private var directory: StateDirectory?
     private let sockets: SocketEvents
     private let tellLauncher: (SidecarMessage, [Int32]) -> Void
     private let handler: (Event) -> Void
@@ -77,6 +78,7 @@ final class StateService: SocketHandler, TurnHandler {
 
     /// The process loads itself while the sidecar fetches its certificate.
     func start() {
+        guard let directory else { return }
         guard let ends = Socket.pair(isBlocking: true) else {
             return ended("\(SystemError("socketpair"))")
         }
@@ -88,7 +90,7 @@ final class StateService: SocketHandler, TurnHandler {
         self.channel = channel
         startedAt = .now()
         if isInSidecar {
-            startThreads(StateReporter(theirs))
+            startThreads(StateReporter(theirs), directory.descriptors)
         } else {
             tellLauncher(.startState, [theirs.descriptor, STDERR_FILENO] + directory.descriptors)
             withExtendedLifetime(theirs) {}
@@ -96,8 +98,7 @@ final class StateService: SocketHandler, TurnHandler {
         introduce()
     }
 
-    private func startThreads(_ reporter: StateReporter) {
-        let directory = directory.descriptors
+    private func startThreads(_ reporter: StateReporter, _ directory: [Int32]) {
         let text =
             "the state runs inside the sidecar until its program is restarted: mesh-launch is too old"
         handler(.report(.log(.warning, text)))
@@ -178,6 +179,14 @@ final class StateService: SocketHandler, TurnHandler {
             return start()
         }
         ended(why)
+    }
+
+    /// Ends the process permanently, and gives up the directory so that another sidecar can lock it.
+    func release() {
+        directory = nil
+        if let channel = channel.take() { sockets.unwatch(channel.descriptor) }
+        tellLauncher(.endState, [])
+        listens(false)
     }
 
     private func ended(_ why: String?) {

@@ -6,6 +6,8 @@ import Glibc
 ///
 /// libslirp names every socket again before each wait. Handing all of them to poll(2) costs the kernel a
 /// walk over each; here only what has changed is said to it, and it names only what is ready.
+///
+/// A socket that libslirp doesn't name stays in the epoll for its errors, so that a reset is seen while libslirp's buffer is full.
 final class PollMirror {
     let epoll: Int32
     private var entries: [Entry] = []
@@ -22,6 +24,8 @@ final class PollMirror {
         var round: UInt32 = 0
         var events: Int32 = 0
         var isListed = false
+        /// The socket has failed, and libslirp is told only of bytes that it can read.
+        var isHidden = false
     }
 
     init(epoll: Int32) { self.epoll = epoll }
@@ -37,7 +41,7 @@ final class PollMirror {
         entries[index].wanted = events
         entries[index].round = round
         let bits = PollMirror.kernelBits(events)
-        guard entries[index].asked != bits else { return descriptor }
+        guard entries[index].asked != bits, !entries[index].isHidden else { return descriptor }
         let isKnown = entries[index].asked != 0
         if mesh_epoll_want(epoll, descriptor, bits, isKnown ? 1 : 0) == 0 {
             entries[index].asked = bits
@@ -47,15 +51,33 @@ final class PollMirror {
         return descriptor
     }
 
-    /// Takes out what libslirp didn't name in this round.
+    /// Waits only for errors of the sockets that libslirp didn't name in this round.
     func endRound() {
         listed.removeAll { descriptor in
             let index = Int(descriptor)
             guard entries[index].asked == 0 || entries[index].round != round else { return false }
-            forget(descriptor)
+            if entries[index].asked != 0, mesh_epoll_want(epoll, descriptor, PollMirror.errorsOnce, 1) == 0 {
+                entries[index].asked = PollMirror.errorsOnce
+            }
             entries[index].isListed = false
             return true
         }
+    }
+
+    /// Keeps libslirp from writing to a failed socket, and from reading its end or its error.
+    ///
+    /// - Returns: whether libslirp will read from the socket when it is served next.
+    func hideFailure(of descriptor: Int32, hasInput: Bool) -> Bool {
+        let index = Int(descriptor)
+        guard index < entries.count else { return false }
+        if entries[index].asked != 0 { _ = mesh_epoll_want(epoll, descriptor, 0, 1) }
+        entries[index].asked = 0
+        entries[index].isHidden = true
+        let reads: Bool =
+            hasInput && entries[index].round == round && entries[index].wanted & PollMirror.read.asked != 0
+        entries[index].events = reads ? PollMirror.read.asked : 0
+        if reads { ready.append(descriptor) }
+        return reads
     }
 
     /// Whether libslirp has bytes to write into the socket, as it said in this round.
@@ -65,19 +87,13 @@ final class PollMirror {
         return entries[index].wanted & PollMirror.write.asked != 0
     }
 
-    private func forget(_ descriptor: Int32) {
-        let index = Int(descriptor)
-        if entries[index].asked != 0 { _ = mesh_epoll_want(epoll, descriptor, 0, 1) }
-        entries[index].asked = 0
-        entries[index].events = 0
-    }
-
     /// The descriptor is about to be closed: the kernel forgets it by itself.
     func willClose(_ descriptor: Int32) {
         let index = Int(descriptor)
         guard index >= 0, index < entries.count else { return }
         entries[index].asked = 0
         entries[index].events = 0
+        entries[index].isHidden = false
     }
 
     func markReady(_ descriptor: Int32, _ bits: UInt32) {
@@ -100,16 +116,17 @@ final class PollMirror {
     /// libslirp's bits, and the kernel's of the same meaning.
     private static let read = (asked: Int32(SLIRP_POLL_IN), kernel: UInt32(MESH_READY_IN))
     private static let write = (asked: Int32(SLIRP_POLL_OUT), kernel: UInt32(MESH_READY_OUT))
-    private static let urgent = (asked: Int32(SLIRP_POLL_PRI), kernel: UInt32(MESH_READY_PRI))
     private static let fault = (asked: Int32(SLIRP_POLL_ERR), kernel: UInt32(MESH_READY_ERR))
     private static let hangUp = (asked: Int32(SLIRP_POLL_HUP), kernel: UInt32(MESH_READY_HUP))
+    /// With EPOLLONESHOT, because epoll would report a hang-up in every round.
+    private static let errorsOnce: UInt32 = fault.kernel | 1 << 30
 
+    /// Urgent data is left out, since libslirp would mark the wrong byte. It is read with the rest of the stream.
     private static func kernelBits(_ events: Int32) -> UInt32 {
         // epoll always reports faults; their bit here says that somebody waits for them.
         var bits = fault.kernel
         if events & read.asked != 0 { bits |= read.kernel }
         if events & write.asked != 0 { bits |= write.kernel }
-        if events & urgent.asked != 0 { bits |= urgent.kernel }
         return bits
     }
 
@@ -123,7 +140,6 @@ final class PollMirror {
         var events: Int32 = 0
         if bits & read.kernel != 0 { events |= read.asked }
         if bits & write.kernel != 0 { events |= write.asked }
-        if bits & urgent.kernel != 0 { events |= urgent.asked }
         if bits & fault.kernel != 0 { events |= fault.asked }
         if bits & hangUp.kernel != 0 { events |= hangUp.asked }
         return events & (wanted | fault.asked | hangUp.asked)

@@ -37,7 +37,12 @@ extension StackClient {
         }
         switch report {
         case .ready, .flow: break
-        case .settled: isSettled()
+        case .settled: settled(DrainBacklog())
+        case .backlog(let connections, let bytes):
+            settled(DrainBacklog(connections: Int(connections), bytes: Int(bytes)))
+        case .ended(let id, let isClean):
+            guard id.number <= StackClient.numberMask else { return false }
+            delegate?.stack(self, ended: ownID(id.number), isClean: isClean)
         case .counters(let counters): delegate?.stack(self, counts: counters)
         case .question(let id, let tuple):
             guard isVirtual(tuple), admit(id.number, tuple) else { return false }

@@ -47,7 +47,8 @@ package final class StackClient {
     private var hasStarted = false
     /// Between the end of a process and the moment when the next one may start.
     private var isPaused = false
-    private var settled: (() -> Void)?
+    /// The receiver of the next backlog, and the timer that ends its wait.
+    private var settling: (body: (DrainBacklog?) -> Void, timeout: Scheduled<Void>)?
     var running: Running?
     /// Counts the processes, so that a question of an earlier one finds no answer.
     var generation: UInt64 = 0
@@ -86,9 +87,6 @@ package final class StackClient {
     }
 
     deinit { precondition(!hasStarted, "a StackClient was let go without stop()") }
-
-    /// Whether commands for the process are still queued.
-    package var hasCommandsWaiting: Bool { running?.channel.isBlocked ?? false }
 
     /// Whether the process is there.
     package var isRunning: Bool { running != nil }
@@ -137,18 +135,28 @@ package final class StackClient {
         hasStarted = false
     }
 
-    /// Calls `body` once all traffic of the ended workload has been seen: its last connections may still lie in the TAP, as
-    /// frames. To be called once.
-    package func settle(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
-        settled = body
-        events.later(duration) { [weak self] in self?.isSettled() }
-        if running == nil { isSettled() } else { command(.settle) }
+    /// Has the process take the exited workload's last frames, and close the connections that it has delivered.
+    ///
+    /// - Parameter body: gets the remaining backlog, or nil if the process doesn't answer in time.
+    package func settle(atMost duration: TimeAmount, _ body: @escaping (DrainBacklog?) -> Void) {
+        guard running != nil else { return body(DrainBacklog()) }
+        let timeout = events.eventLoop.assumeIsolated().scheduleTask(in: duration) { [weak self] () -> Void in
+            self?.settled(nil)
+        }
+        settling = (body, timeout)
+        command(.settle)
     }
 
-    func isSettled() {
-        let body = settled
-        settled = nil
-        body?()
+    /// Resets the connections that lead out of the mesh, and calls `body` once they are reported.
+    package func abandon(atMost duration: TimeAmount, _ body: @escaping () -> Void) {
+        command(.abandon)
+        settle(atMost: duration) { _ in body() }
+    }
+
+    func settled(_ backlog: DrainBacklog?) {
+        guard let (body, timeout) = settling.take() else { return }
+        timeout.cancel()
+        body(backlog)
     }
 
     // MARK: What the sidecar says
@@ -202,10 +210,19 @@ package final class StackClient {
         command(.unreachable(tuple))
     }
 
-    /// The flow's descriptor is closed soon: its workload is to see a reset, and not an orderly end.
+    /// Resets the workload's connection immediately.
     package func reset(from source: Endpoint, to destination: Endpoint) {
-        guard let tuple = FourTuple(source, destination) else { return }
-        command(.reset(tuple))
+        if let tuple = FourTuple(source, destination) { command(.reset(tuple)) }
+    }
+
+    /// Resets the workload's connection after the bytes that its socket has taken.
+    package func resetAfterData(from source: Endpoint, to destination: Endpoint) {
+        if let tuple = FourTuple(source, destination) { command(.resetAfterData(tuple)) }
+    }
+
+    /// Allows the end of the connection's socket to reach the workload as a FIN.
+    package func finish(from source: Endpoint, to destination: Endpoint) {
+        if let tuple = FourTuple(source, destination) { command(.finish(tuple)) }
     }
 
     /// Flows of both protocols to `endpoint` may be opened until then. Nil: as long as nothing revokes it,
@@ -297,6 +314,7 @@ package final class StackClient {
         running = Running(
             channel: StackChannel(descriptor: channel), startedAt: MonotonicTime.current())
         awaitReport()
+        command(.exchangeEnds)
         let now = MonotonicTime.current()
         served = served.filter(\.value)
         for endpoint in served.keys { command(.serve(endpoint)) }
@@ -316,7 +334,7 @@ package final class StackClient {
         events.unwatch(running.channel.descriptor)
         running.channel.end()
         settings.starter.endStack()
-        isSettled()
+        settled(DrainBacklog())
         guard let reason else { return }
         if MonotonicTime.current() - running.startedAt >= StackClient.goodLife {
             pause = StackClient.pauses.lowerBound

@@ -13,10 +13,12 @@ package protocol StackClientDelegate: AnyObject {
     func stack(
         _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint)
     /// A connection that was answered with `open` is established. `flow` is a connected, non-blocking unix
-    /// stream socket, and the delegate's to close: end-of-file, half-close and reset pass through it.
+    /// stream socket, and the delegate's to close. Its end is a FIN only if a message says so (`StackConnection`).
     func stack(
         _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
         to destination: Endpoint)
+    /// The workload has sent a FIN after the bytes in the connection's socket, or the connection was reset.
+    func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool)
     /// The workload sent a datagram to a virtual address; answer with `send` or `refuse`, or not at all.
     func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint)
@@ -24,7 +26,7 @@ package protocol StackClientDelegate: AnyObject {
     func stack(_ stack: StackClient, reports egress: EgressReport)
     func stack(_ stack: StackClient, counts counters: StackCounters)
     /// The process is gone, and the egress flows and unanswered questions with it. Flows that were handed
-    /// over end by themselves. It starts again with the next frame.
+    /// over have to be reset. It starts again with the next frame.
     func stack(_ stack: StackClient, ended reason: String)
     /// The workload's connections that a lost stack process carried, each with the workload's end first.
     func orphans(of stack: StackClient) -> [FourTuple]
@@ -58,6 +60,8 @@ extension EgressReport.End {
         case .finished: .finished
         case .revoked: .policy
         case .idle: .idle
+        case .reset: .workloadReset
+        case .abandoned: .shutdown
         }
     }
 }

@@ -26,33 +26,35 @@ import Transport
 import Workloads
 
 package final class UserSpaceStack {
-    private var gate: StackGate
+    var gate: StackGate
     private var tap: TAPDevice
     private var channel: StackChannel
     private let listener: Int32
     private let epoll: Int32
     private var slirp: SlirpStack?
     /// The flow of each of libslirp's sockets.
-    private var flows: [Int32: StackFlow] = [:]
-    private var sockets: [StackFlow: Int32] = [:]
-    /// Finished connections for which libslirp still had bytes to write at the last check.
-    private var unwritten: [StackFlow] = []
+    private(set) var flows: [Int32: StackFlow] = [:]
+    private(set) var sockets: [StackFlow: Int32] = [:]
     /// The flow whose frame libslirp is being given, and whether it has opened a socket meanwhile.
     private var current: (flow: StackFlow?, hasOpened: Bool) = (nil, false)
     /// Frames that libslirp gets once it has returned from the call that asked for them.
     private var injections: [[UInt8]] = []
-    /// Sockets of libslirp's with a fault, until they have been looked at.
-    private var broken: [Int32] = []
+    /// Sockets of libslirp's with an error or a hang-up, until they have been looked at.
+    private var closed: [mesh_readiness] = []
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
     /// Storage for effects, while nobody uses it.
     private var spareEffects: [StackGate.Effect] = []
     /// The sidecar waits to hear that all frames have been taken.
     private var isSettling = false
+    /// All frames have been taken, and the sidecar is told what is left at the start of the next round.
+    var isBacklogDue = false
     private var isEnded = false
     /// Whether a socket was there since memory was last given back.
     private var mayHoldMemory = true
     private var churn = SocketChurn()
     private var failureAt = MonotonicTime(nanoseconds: 0)
+
+    var isTAPBlocked: Bool { tap.isBlocked }
 
     private static let framesAtOnce = 64
     /// Covers all commands that may be queued: a socket's close must not overtake the reset that was sent before it.
@@ -89,9 +91,11 @@ package final class UserSpaceStack {
     }
 
     private func round(_ slirp: SlirpStack) {
-        let timeLimit = slirp.prepareToWait { release(slirp) }
-        let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), timeout(timeLimit))
-        if count == 0, isIdle, mayHoldMemory {
+        var reviewPause: Int32?
+        let timeLimit: Int32 = timeout(slirp.prepareToWait { reviewPause = reviewEnds(slirp) })
+        let pause: Int32 = reviewPause.map { timeLimit < 0 ? $0 : min($0, timeLimit) } ?? timeLimit
+        let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), pause)
+        if count == 0, reviewPause == nil, isIdle, mayHoldMemory {
             mayHoldMemory = false
             mesh_return_memory()
         }
@@ -105,7 +109,7 @@ package final class UserSpaceStack {
             case channel.descriptor: readsCommands = true
             default:
                 slirp.poll.markReady(event.descriptor, event.events)
-                if event.events & UInt32(MESH_READY_ERR) != 0 { broken.append(event.descriptor) }
+                if event.events & UInt32(MESH_READY_ERR | MESH_READY_HUP) != 0 { closed.append(event) }
             }
         }
         let wasBlocked = (tap.isBlocked, channel.isBlocked)
@@ -113,8 +117,10 @@ package final class UserSpaceStack {
         if channel.isBlocked { channel.flush() }
         // Before libslirp reads its sockets: a reset comes before the end of the connection that it is of.
         if readsCommands { takeCommands(slirp) }
-        for descriptor in broken { resetBroken(descriptor, slirp) }
-        broken.removeAll(keepingCapacity: true)
+        for event in closed {
+            socketClosed(event.descriptor, hasError: event.events & UInt32(MESH_READY_ERR) != 0, slirp)
+        }
+        closed.removeAll(keepingCapacity: true)
         // Also with nothing ready: it moves libslirp's clock, by which it judges what comes next.
         slirp.serve(socketsToo: !tap.isBlocked)
         inject(slirp)
@@ -131,16 +137,6 @@ package final class UserSpaceStack {
             mesh_return_memory()
         case nil: break
         }
-    }
-
-    /// A connection of which nothing is left to read but its fault: its program hears of a reset.
-    private func resetBroken(_ descriptor: Int32, _ slirp: SlirpStack) {
-        // Reading clears the fault, and libslirp has to see it if the connection isn't open yet.
-        guard let flow = flows[descriptor], flow.flowProtocol == .tcp, gate.isOpen(flow) else { return }
-        var byte: UInt8 = 0
-        let count = recv(descriptor, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT))
-        guard count < 0, errno != EAGAIN, errno != EINTR else { return }
-        perform(slirp) { $0.broke(flow, effects: &$1) }
     }
 
     private var isIdle: Bool { gate.socketCount == 0 && !gate.hasOpenings }
@@ -182,7 +178,7 @@ package final class UserSpaceStack {
         for _ in 0..<UserSpaceStack.framesAtOnce {
             guard !channel.isBlocked, !tap.isBlocked else { return }
             guard let frame = tap.read() else {
-                if isSettling { report(.settled) }
+                if isSettling { isBacklogDue = true }
                 isSettling = false
                 return
             }
@@ -210,7 +206,7 @@ package final class UserSpaceStack {
     }
 
     /// Lets the gate decide, and carries out what it says.
-    private func perform(
+    func perform(
         _ slirp: SlirpStack, _ decide: (inout StackGate, inout [StackGate.Effect]) -> Void
     ) {
         var effects: [StackGate.Effect] = []
@@ -234,6 +230,7 @@ package final class UserSpaceStack {
             }
         case .inject(let frame, let flow): give(frame, to: slirp, flow: flow)
         case .forward(let endpoint): slirp.forward(endpoint, to: "/" + UserSpaceStack.socketName)
+        case .closeInOrder(let flow): if let socket = sockets[flow] { Socket.resetOnClose(socket, false) }
         case .transmit(let frame): frame.withUnsafeBytes { tap.write($0) }
         case .report(let report): self.report(report)
         case .hearSidecar:
@@ -242,7 +239,7 @@ package final class UserSpaceStack {
         }
     }
 
-    private func give(_ frame: [UInt8], to slirp: SlirpStack, flow: StackFlow?) {
+    func give(_ frame: [UInt8], to slirp: SlirpStack, flow: StackFlow?) {
         frame.withUnsafeBytes { give($0, to: slirp, flow: flow) }
     }
 
@@ -250,21 +247,6 @@ package final class UserSpaceStack {
         current = (flow, false)
         slirp.input(frame)
         current.flow = nil
-    }
-
-    /// Frees what libslirp holds of finished connections, once it has written what the workload sent.
-    private func release(_ slirp: SlirpStack) {
-        let finished = unwritten + gate.takeFinished()
-        guard !finished.isEmpty else { return }
-        unwritten.removeAll()
-        for flow in finished {
-            guard let descriptor = sockets[flow] else { continue }
-            if slirp.poll.hasToWrite(descriptor) {
-                unwritten.append(flow)
-            } else if let frame = gate.release(flow) {
-                give(frame, to: slirp, flow: nil)
-            }
-        }
     }
 
     /// Resets for libslirp that its own frames called for.
@@ -304,6 +286,10 @@ package final class UserSpaceStack {
         case .datagram(let tuple, let data): perform(slirp) { $0.deliver(tuple, data, effects: &$1) }
         case .unreachable(let tuple): perform(slirp) { $0.unreachable(tuple, effects: &$1) }
         case .reset(let tuple): perform(slirp) { $0.reset(tuple, effects: &$1) }
+        case .resetAfterData(let tuple): gate.resetAfterData(tuple, at: now)
+        case .finish(let tuple): perform(slirp) { $0.finish(tuple, effects: &$1) }
+        case .exchangeEnds: gate.exchangesEnds = true
+        case .abandon: abandon(slirp)
         case .revoke(let endpoint, let flowProtocol):
             perform(slirp) { $0.revoke(endpoint, flowProtocol, at: now, effects: &$1) }
         case .allow(let endpoint, let flowProtocol, let until):
@@ -333,7 +319,7 @@ package final class UserSpaceStack {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0
     }
 
-    private func report(_ report: StackReport, flow: Int32 = -1) {
+    func report(_ report: StackReport, flow: Int32 = -1) {
         // A full queue means that the sidecar has taken nothing for a long time. It hears of a datagram or
         // a connection no more, as if the network had lost it.
         _ = channel.send(StackChannel.Packet(bytes: report.encoded(), flow: flow))
@@ -360,8 +346,12 @@ package final class UserSpaceStack {
 
 extension UserSpaceStack: SlirpDelegate {
     func slirpWrote(_ frame: UnsafeRawBufferPointer) {
-        switch gate.passes(frame.bytes, at: .current()) {
+        let verdict: StackGate.FrameVerdict = gate.passes(frame.bytes, at: .current()) { flow, count in
+            sockets[flow].map { UserSpaceStack.isAtEnd($0, after: count) } ?? false
+        }
+        switch verdict {
         case .pass: tap.write(frame)
+        case .replace(let other): other.withUnsafeBytes { tap.write($0) }
         case .drop: break
         case .answer(let reset): injections.append(reset)
         }
@@ -371,6 +361,7 @@ extension UserSpaceStack: SlirpDelegate {
         if let flow = current.flow {
             flows[descriptor] = flow
             sockets[flow] = descriptor
+            if flow.flowProtocol == .tcp { Socket.resetOnClose(descriptor) }
         }
         current.hasOpened = true
         mayHoldMemory = true
@@ -385,6 +376,9 @@ extension UserSpaceStack: SlirpDelegate {
         churn.closed()
         let flow = flows.removeValue(forKey: descriptor)
         if let flow, sockets[flow] == descriptor { sockets[flow] = nil }
+        if let flow, flow.flowProtocol == .tcp, gate.outcome(of: flow) != .finished {
+            Socket.resetOnClose(descriptor)
+        }
         var effects: [StackGate.Effect] = []
         gate.unregistered(flow, at: .current(), effects: &effects)
         for case .report(let report) in effects { self.report(report) }

@@ -54,7 +54,7 @@ extension SidecarCore {
         }
         flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         join(id, link)
-        timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
+        awaitAcceptance(of: id, flow.port)
         // Set even for a callee's only instance, so that a new one is preferred to it at once.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
@@ -66,6 +66,12 @@ extension SidecarCore {
         }
         flows[id]?.isOffered = true
         effects.append(.offerStream(id, link, open, permit))
+    }
+
+    /// A program whose backlog is full may take as long as the kernel would allow. The lease detects a dead session sooner.
+    private mutating func awaitAcceptance(of id: FlowHandle, _ port: ServicePort) {
+        let isConnection: Bool = port.protocol == .tcp && port != .channels
+        timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
     }
 
     mutating func streamOpened(_ id: FlowHandle, _ stream: StreamID) {
@@ -128,7 +134,7 @@ extension SidecarCore {
         flow.id = flowID(of: stream, on: link)
         flows[id] = flow
         links.change(link) { $0.flows[stream] = id }
-        timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
+        awaitAcceptance(of: id, open.port)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
             IPAddress(v4: VirtualAddresses.localHalf(of: address)), open.sourcePort)
@@ -245,6 +251,10 @@ extension SidecarCore {
     mutating func cut(_ id: FlowHandle, _ reason: CloseReason, tellPeer: Bool) {
         guard let flow = flows[id] else { return }
         flow.permit?.revoke()
+        if reason.allowsDelivery {
+            let subject: FlowSubject? = subject(of: id)
+            cutSubjects[id] = subject
+        }
         if tellPeer, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }

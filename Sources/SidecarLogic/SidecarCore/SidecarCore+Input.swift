@@ -95,6 +95,8 @@ extension SidecarCore {
         indirect case clientCame(FlowHandle, Endpoint, by: Publication)
         /// The program is about to be ended, and another instance takes its place.
         case leaving
+        /// The program has exited. Its open flows continue until `stop`.
+        case programExited
         /// The program's clients have lost their permission for what it has open at this callee; nil for all ports.
         case cutCalls(WorkloadName, UInt16?)
         /// Records are about to be lost, or no longer.

@@ -262,7 +262,7 @@ extension SidecarCore {
         case .instance(let statement): heard(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
         // The link handles these frames itself, as it does datagrams.
-        case .port, .socket, .account, .borrows: break
+        case .port, .socket, .account, .borrows, .finishesStreams: break
         case .calls(let interest): wanted(interest, nil, by: id)
         case .ask(let interest, let question): wanted(interest, question, by: id)
         case .verdicts(let verdicts):

@@ -76,7 +76,9 @@ extension SidecarCore {
     }
 
     private var topicsToAnnounceOn: [String] {
-        guard configuration.isNamed, !endpoints.all.isEmpty, !authorizer.isOwnRevoked else { return [] }
+        guard configuration.isNamed, !endpoints.all.isEmpty, !authorizer.isOwnRevoked, !isDraining else {
+            return []
+        }
         return
             (configuration.isServer && !isWithheld ? [TopicName.service(configuration.workload)] : [])
             + (isReplica ? [TopicName.state(configuration.workload)] : [])
@@ -116,7 +118,7 @@ extension SidecarCore {
 
     /// While the program isn't ready, open flows stay, and new ones go to other instances or are refused.
     mutating func readiness(_ isReady: Bool) {
-        guard isWithheld == isReady else { return }
+        guard isWithheld == isReady, !isDraining else { return }
         isWithheld = !isReady
         register()
         sendAllVerdicts()
@@ -133,16 +135,18 @@ extension SidecarCore {
         }
         for id in flows.keys.sorted() { cut(id, .shutdown, tellPeer: true) }
         recordRepetitions()
-        if let credential, isNodeConnected {
-            let tombstone = Tombstone(
-                certificate: credential.certificate, incarnation: incarnation,
-                sequence: announcedSequence
-            ).signed(by: credential.signingKey)
-            effects.append(.withdraw(tombstone: tombstone))
-        }
+        if !isDraining { withdraw() }
         isStopping = true
         for name in callees.keys.sorted() { refreshListeners(of: name) }
         for id in links.keys.sorted() { close(id, .shutdown) }
         effects.append(.stopped)
+    }
+
+    mutating func withdraw() {
+        guard let credential, isNodeConnected else { return }
+        let tombstone = Tombstone(
+            certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence
+        ).signed(by: credential.signingKey)
+        effects.append(.withdraw(tombstone: tombstone))
     }
 }

@@ -102,6 +102,10 @@ package struct SidecarCore {
     var isWithheld: Bool
     /// Callers have been told that another instance takes this one's place.
     var isLeaving = false
+    /// The program has exited, and its last bytes are being delivered.
+    var isDraining = false
+    /// The flows that the current input has cut, if their sockets may still deliver what has arrived.
+    var cutSubjects: [FlowHandle: FlowSubject] = [:]
     /// Nil before the first certificate.
     var exchange: PolicyExchange<PolicyPeer>?
     /// The policy that the certificate names was being read when it was due.
@@ -220,6 +224,7 @@ package struct SidecarCore {
         self.now = now
         swap(&self.effects, &effects)
         defer { swap(&self.effects, &effects) }
+        if !cutSubjects.isEmpty { cutSubjects.removeAll(keepingCapacity: cutSubjects.capacity <= 64) }
         // Detect a clock step that the shell hasn't reported.
         if abs(now.clockOffset &- offset) > SidecarCore.stepMilliseconds { clockStepped() }
         handle(input)
@@ -281,6 +286,7 @@ package struct SidecarCore {
         case .cameToPortProxy(let reports): cameToPortProxy(reports)
         case .clientCame(let flow, let client, let line): clientCame(flow, client, by: line)
         case .leaving: beginLeaving()
+        case .programExited: startDraining()
         case .cutCalls(let name, let port): cutCalls(to: name, port)
         case .listens(let listeners): listens(on: listeners)
         case .recordsPressed(let isPressed): recordsPressed(isPressed)

@@ -99,9 +99,31 @@ package struct FrameWriter: Sendable {
         tcp(flow, sequence: sequence, acknowledgement: 0, flags: .rst, toWorkload: false)
     }
 
+    /// A FIN without data, from the tuple's source to its destination.
+    func finish(
+        _ tuple: FourTuple, sequence: UInt32, acknowledgement: UInt32, window: UInt16, toWorkload: Bool
+    ) -> [UInt8] {
+        tcp(
+            tuple, sequence: sequence, acknowledgement: acknowledgement, flags: [.fin, .ack], window: window,
+            toWorkload: toWorkload)
+    }
+
+    /// A copy of a TCP segment's frame without these flags. The checksum is adjusted as in RFC 1624.
+    static func clearing(_ flags: TCPSegment.Flags, of packet: IPv4Packet, in frame: RawSpan) -> [UInt8] {
+        let start: Int = packet.payload.lowerBound
+        var copy: [UInt8] = frame.copy(0..<frame.byteCount)
+        let before: UInt16 = frame.uint16(start + 12)
+        let after: UInt16 = before & ~UInt16(flags.rawValue)
+        var sum: UInt32 = UInt32(~frame.uint16(start + 16)) + UInt32(~before) + UInt32(after)
+        while sum > 0xFFFF { sum = sum & 0xFFFF + sum >> 16 }
+        copy.put16(after, at: start + 12)
+        copy.put16(~UInt16(sum), at: start + 16)
+        return copy
+    }
+
     private func tcp(
         _ tuple: FourTuple, sequence: UInt32, acknowledgement: UInt32, flags: TCPSegment.Flags,
-        toWorkload: Bool
+        window: UInt16 = 0, toWorkload: Bool
     ) -> [UInt8] {
         var segment: [UInt8] = []
         segment.reserveCapacity(TCPSegment.headerCount)
@@ -111,8 +133,8 @@ package struct FrameWriter: Sendable {
         segment.append32(acknowledgement)
         segment.append(5 << 4)
         segment.append(flags.rawValue)
+        segment.append16(window)
         segment.append32(0)
-        segment.append16(0)
         let checksum = FrameWriter.checksum(segment, tuple, .tcp)
         segment.put16(checksum, at: 16)
         return ipv4(

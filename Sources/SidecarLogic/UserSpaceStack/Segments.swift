@@ -11,6 +11,7 @@ package struct TCPSegment: Equatable, Sendable {
         package static let rst = Flags(rawValue: 0x04)
         package static let push = Flags(rawValue: 0x08)
         package static let ack = Flags(rawValue: 0x10)
+        package static let urgent = Flags(rawValue: 0x20)
     }
 
     package var sourcePort: UInt16
@@ -18,6 +19,8 @@ package struct TCPSegment: Equatable, Sendable {
     package var sequence: UInt32
     package var acknowledgement: UInt32
     package var flags: Flags
+    package var window: UInt16
+    package var urgentPointer: UInt16
     /// Bytes of data.
     package var dataCount: Int
 
@@ -34,11 +37,16 @@ package struct TCPSegment: Equatable, Sendable {
         sequence = frame.uint32(start + 4)
         acknowledgement = frame.uint32(start + 8)
         flags = Flags(rawValue: frame.uint8(start + 13))
+        window = frame.uint16(start + 14)
+        urgentPointer = frame.uint16(start + 18)
         dataCount = packet.payload.count - headerCount
     }
 
     /// A connection's first segment.
     package var isOpening: Bool { flags.intersection([.syn, .ack, .rst, .fin]) == .syn }
+
+    /// The sequence number after the segment's data, which is that of its FIN if it has one.
+    var dataEnd: UInt32 { sequence &+ UInt32(truncatingIfNeeded: dataCount) }
 
     /// How far the segment moves the sender's sequence number: SYN and FIN take one each.
     package var sequenceCount: UInt32 {

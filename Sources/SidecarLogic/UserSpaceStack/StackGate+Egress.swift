@@ -115,7 +115,8 @@ extension StackGate {
     // MARK: Frames
 
     mutating func receiveEgress(
-        _ segment: TCPSegment, _ packet: IPv4Packet, at now: MonotonicTime, effects: inout [Effect]
+        _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime,
+        effects: inout [Effect]
     ) {
         let flow = StackFlow(
             .tcp, sourcePort: segment.sourcePort,
@@ -126,6 +127,8 @@ extension StackGate {
             let isNew =
                 segment.isOpening
                 && state.numbers.workloadNext != segment.sequence &+ segment.sequenceCount
+            // The kernel repeats the SYN if the previous connection is still being reset.
+            if isNew, isResetting(flow) { return }
             if isNew, let refusal = refusal(of: flow, at: now) {
                 if mayBeAllowedNow(refusal) { return effects.append(.hearSidecar) }
                 refuse(segment, packet, effects: &effects)
@@ -134,7 +137,7 @@ extension StackGate {
             egress[flow]?.sent &+= UInt64(segment.dataCount)
             if egress[flow]?.numbers.workloadSent(segment) == true { finished.append(flow) }
             egress[flow]?.lastAt = now
-            return effects.append(.input(flow))
+            return input(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
         guard segment.isOpening else { return refuse(segment, packet, effects: &effects) }
         guard let refusal = refusal(of: flow, at: now) else {
@@ -251,18 +254,32 @@ extension StackGate {
         case drop
         /// Drop it, and give libslirp this frame as if the workload had sent it.
         case answer([UInt8])
+        /// The workload gets this frame in its place.
+        case replace([UInt8])
     }
 
-    package mutating func passes(_ frame: RawSpan, at now: MonotonicTime) -> FrameVerdict {
+    /// - Parameter isAtEnd: whether a connection's socket has ended with a FIN after so many bytes, modulo 2³².
+    package mutating func passes(
+        _ frame: RawSpan, at now: MonotonicTime, isAtEnd: (StackFlow, UInt32) -> Bool
+    ) -> FrameVerdict {
         // ARP, and fragments: a later one is worth nothing without its first, which was judged.
         guard case .ipv4(let packet)? = try? EthernetFrame(frame) else {
             return isFirstFragment(frame) ? passesFragment(frame, at: now) : .pass
         }
         switch packet.protocol {
         case FlowProtocol.tcp.rawValue:
-            guard let segment = TCPSegment(packet, in: frame) else { return .drop }
-            return meshRange.contains(packet.source)
-                ? passesVirtual(segment, packet.source) : passesEgress(segment, packet.source, at: now)
+            guard var segment = TCPSegment(packet, in: frame) else { return .drop }
+            let flow = StackFlow(
+                .tcp, sourcePort: segment.destinationPort,
+                destination: IPv4Endpoint(packet.source, segment.sourcePort))
+            let change: FrameVerdict? = withhold(
+                segment, packet, in: frame, of: flow, at: now, isAtEnd: isAtEnd)
+            guard change != .drop else { return .drop }
+            if change != nil { segment.flags.remove(.fin) }
+            let verdict: FrameVerdict =
+                meshRange.contains(packet.source)
+                ? passesVirtual(segment, of: flow) : passesEgress(segment, of: flow, at: now)
+            return verdict == .pass ? change ?? .pass : verdict
         case FlowProtocol.udp.rawValue: return passesDatagram(frame, packet.source, packet.payload, at: now)
         default: return .pass
         }
@@ -295,11 +312,8 @@ extension StackGate {
     }
 
     private mutating func passesEgress(
-        _ segment: TCPSegment, _ source: IPv4Address, at now: MonotonicTime
+        _ segment: TCPSegment, of flow: StackFlow, at now: MonotonicTime
     ) -> FrameVerdict {
-        let flow = StackFlow(
-            .tcp, sourcePort: segment.destinationPort,
-            destination: IPv4Endpoint(source, segment.sourcePort))
         guard let state = egress[flow] else { return .pass }
         guard !state.isRevoked else { return resetInstead(of: segment, flow) }
         egress[flow]?.received &+= UInt64(segment.dataCount)

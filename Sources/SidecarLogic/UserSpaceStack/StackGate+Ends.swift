@@ -14,6 +14,12 @@ struct SequenceNumbers: Sendable {
     private(set) var stackNext: UInt32 = 0
     /// The byte that the workload last said it expects.
     private(set) var workloadExpects: UInt32?
+    /// The same of libslirp, and the windows that each side last offered.
+    private(set) var stackExpects: UInt32?
+    private(set) var workloadWindow: UInt16 = 0
+    private(set) var stackWindow: UInt16 = 0
+    /// The number of libslirp's first byte; nil until it has answered the SYN.
+    private(set) var firstStackByte: UInt32?
     private var workloadEnd = DirectionEnd.open
     private var stackEnd = DirectionEnd.open
 
@@ -35,11 +41,16 @@ struct SequenceNumbers: Sendable {
     }
 
     var isFinished: Bool { workloadEnd == .acknowledged && stackEnd == .acknowledged }
+    var isOpen: Bool { firstStackByte != nil }
+    var hasStackEnded: Bool { stackEnd != .open }
 
     /// Returns true for the segment that finishes the connection: both sides have ended, and heard of it.
     mutating func workloadSent(_ segment: TCPSegment) -> Bool {
         workloadNext = segment.sequence &+ segment.sequenceCount
-        if segment.flags.contains(.ack) { workloadExpects = segment.acknowledgement }
+        if segment.flags.contains(.ack) {
+            workloadExpects = segment.acknowledgement
+            workloadWindow = segment.window
+        }
         guard !isFinished else { return false }
         workloadEnd.sender(sent: segment)
         stackEnd.receiver(sent: segment)
@@ -49,26 +60,30 @@ struct SequenceNumbers: Sendable {
     /// The same for libslirp's segments.
     mutating func stackSent(_ segment: TCPSegment) -> Bool {
         stackNext = segment.sequence &+ segment.sequenceCount
+        if segment.flags.contains(.syn) { firstStackByte = segment.sequence &+ 1 }
+        if segment.flags.contains(.ack) {
+            stackExpects = segment.acknowledgement
+            stackWindow = segment.window
+        }
         guard !isFinished else { return false }
         stackEnd.sender(sent: segment)
         workloadEnd.receiver(sent: segment)
         return isFinished
     }
+
+    /// The gate has sent a FIN in libslirp's place.
+    mutating func stackEnded(at sequence: UInt32) {
+        stackNext = sequence &+ 1
+        stackEnd = .sent(next: stackNext)
+    }
+}
+
+extension UInt32 {
+    /// Compares sequence numbers, which wrap around (RFC 1982).
+    func precedes(_ other: UInt32) -> Bool { Int32(bitPattern: other &- self) > 0 }
 }
 
 extension StackGate {
-    /// Whether the host outside has taken the connection.
-    package func isOpen(_ flow: StackFlow) -> Bool {
-        egress[flow].map { !$0.isRevoked && $0.numbers.stackNext != 0 } ?? false
-    }
-
-    /// The connection outside has failed, which libslirp would take for an orderly end: both ends are reset.
-    /// One that isn't open yet is libslirp's to refuse.
-    package mutating func broke(_ flow: StackFlow, effects: inout [Effect]) {
-        guard isOpen(flow), let state = egress[flow] else { return }
-        resetBothEnds(of: tuple(of: flow), state.numbers, effects: &effects)
-    }
-
     /// The kernel takes a reset only at the byte that it expects (RFC 5961 §3.2). With a full buffer it drops what libslirp sent last,
     /// and then a reset behind that without an answer; so a second one stands where the workload has acknowledged.
     func resetBothEnds(of tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
@@ -81,11 +96,17 @@ extension StackGate {
                 .transmit(
                     writer.resetWorkload(tuple, sequence: sequence, acknowledgement: numbers.workloadNext)))
         }
-        effects.append(.inject(writer.resetStack(tuple, sequence: numbers.workloadNext), nil))
+        resetStack(tuple, numbers, effects: &effects)
     }
 
-    /// Connections that were finished since the last call. libslirp may still have bytes of one to write
-    /// into its socket; once it has none, `release` frees it.
+    /// With a closed window libslirp too takes a reset only at the byte that it expects.
+    func resetStack(_ tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
+        effects.append(.inject(writer.resetStack(tuple, sequence: numbers.workloadNext), nil))
+        guard let expected = numbers.stackExpects, expected != numbers.workloadNext else { return }
+        effects.append(.inject(writer.resetStack(tuple, sequence: expected), nil))
+    }
+
+    /// Connections that were finished since the last call. `release` frees each.
     package mutating func takeFinished() -> [StackFlow] {
         defer { finished.removeAll(keepingCapacity: true) }
         return finished

@@ -22,6 +22,7 @@ struct Opening: Sendable {
 }
 
 struct Connection: Sendable {
+    let id: StackQuestionID
     var numbers: SequenceNumbers
     /// The sidecar has reset it: nothing of it moves, until libslirp has closed its socket.
     var isReset = false
@@ -42,9 +43,10 @@ extension StackGate {
             .tcp, sourcePort: segment.sourcePort,
             destination: IPv4Endpoint(packet.destination, segment.destinationPort))
         guard segment.isOpening else {
-            return receiveVirtual(segment, packet, of: flow, effects: &effects)
+            return receiveVirtual(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
-        if held[flow] != nil { return }
+        // The kernel repeats the SYN if the previous connection of these addresses is still being reset.
+        if held[flow] != nil || isResetting(flow) { return }
         if openings[flow] != nil { return effects.append(.input(flow)) }
         guard held.count < Limits.stackHeldMaximum, hasRoom,
             frame.byteCount <= Limits.stackHeldBytesMaximum
@@ -62,32 +64,41 @@ extension StackGate {
     }
 
     private mutating func receiveVirtual(
-        _ segment: TCPSegment, _ packet: IPv4Packet, of flow: StackFlow, effects: inout [Effect]
+        _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlow,
+        at now: MonotonicTime,
+        effects: inout [Effect]
     ) {
         if let index = connections.index(forKey: flow) {
             guard !connections.values[index].isReset else {
                 return refuse(segment, packet, effects: &effects)
             }
             if connections.values[index].numbers.workloadSent(segment) { finished.append(flow) }
-            return effects.append(.input(flow))
+            return input(segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
         // libslirp resets what it doesn't know; but while a segment is held it must not see the rest.
         guard held[flow] == nil else { return }
+        // A FIN can't be withheld before the handshake is complete, and the kernel sends it again.
+        guard openings[flow] == nil || !segment.flags.contains(.fin) else {
+            return effects.append(.inject(FrameWriter.clearing(.fin, of: packet, in: frame), flow))
+        }
         _ = openings[flow]?.numbers.workloadSent(segment)
         effects.append(.input(flow))
     }
 
-    /// The sidecar cuts a connection, and closes its socket next, which alone would be an orderly end: both ends are
-    /// reset at once. A connection that libslirp has closed already is ignored.
+    /// The sidecar cuts a connection: both ends are reset at once. A connection that libslirp has closed already is ignored.
     ///
     /// - Parameter ends: the virtual address first.
     package mutating func reset(_ ends: FourTuple, effects: inout [Effect]) {
-        let tuple = ends.reversed
-        guard tuple.source.address == configuration.own else { return }
-        let flow = StackFlow(.tcp, sourcePort: tuple.source.port, destination: tuple.destination)
-        guard let connection = connections[flow], !connection.isReset else { return }
+        guard let flow = connection(between: ends), let numbers = connections[flow]?.numbers else { return }
         connections[flow]?.isReset = true
-        resetBothEnds(of: tuple, connection.numbers, effects: &effects)
+        resetBothEnds(of: ends.reversed, numbers, effects: &effects)
+    }
+
+    /// The connection that the sidecar names, with the virtual address first; nil if it is closed or was cut.
+    func connection(between ends: FourTuple) -> StackFlow? {
+        let flow = StackFlow(.tcp, sourcePort: ends.destination.port, destination: ends.source)
+        return ends.destination.address == configuration.own && connections[flow]?.isReset == false
+            ? flow : nil
     }
 
     /// A connection that an earlier stack carried: its program may wait for an answer, and would never send anything by which
@@ -178,10 +189,7 @@ extension StackGate {
     // MARK: From libslirp
 
     /// The verdict on a segment that libslirp sends from a virtual address.
-    mutating func passesVirtual(_ segment: TCPSegment, _ source: IPv4Address) -> FrameVerdict {
-        let flow = StackFlow(
-            .tcp, sourcePort: segment.destinationPort,
-            destination: IPv4Endpoint(source, segment.sourcePort))
+    mutating func passesVirtual(_ segment: TCPSegment, of flow: StackFlow) -> FrameVerdict {
         guard let index = connections.index(forKey: flow) else {
             _ = openings[flow]?.numbers.stackSent(segment)
             return .pass

@@ -82,6 +82,8 @@ package struct StackGate: Sendable {
         case inject([UInt8], StackFlow?)
         /// libslirp must know that connections to this virtual address go to our unix socket.
         case forward(IPv4Endpoint)
+        /// The connection's socket has all of the workload's bytes, and needn't be reset if this process dies.
+        case closeInOrder(StackFlow)
         /// This frame goes to the workload.
         case transmit([UInt8])
         case report(StackReport)
@@ -113,6 +115,13 @@ package struct StackGate: Sendable {
     /// Connections of either kind that have ended, and that libslirp may still hold.
     var finished: [StackFlow] = []
     var fragments = FragmentAssembler()
+
+    // Connections of either kind that are ending.
+    var closings: [StackFlow: Closing] = [:]
+    /// The connections whose FIN or reset waits for the bytes before it.
+    package internal(set) var flowsUnderReview: Set<StackFlow> = []
+    /// Whether the sidecar announces ends and understands reports of them. One of release 0.3.0 or earlier doesn't.
+    package var exchangesEnds = false
 
     // Egress.
     var hasHeard = false
@@ -217,7 +226,7 @@ package struct StackGate: Sendable {
             if meshRange.contains(packet.destination) {
                 receiveVirtual(segment, packet, in: frame, at: now, effects: &effects)
             } else {
-                receiveEgress(segment, packet, at: now, effects: &effects)
+                receiveEgress(segment, packet, in: frame, at: now, effects: &effects)
             }
         case FlowProtocol.udp.rawValue:
             guard let datagram = UDPDatagram(packet, in: frame) else {
@@ -285,7 +294,7 @@ package struct StackGate: Sendable {
         guard let flow, flow.flowProtocol == .tcp else { return nil }
         if meshRange.contains(flow.destination.address) {
             guard let opening = openings.removeValue(forKey: flow) else { return nil }
-            connections[flow] = Connection(numbers: opening.numbers)
+            connections[flow] = Connection(id: opening.id, numbers: opening.numbers)
             return opening.id
         }
         // libslirp has just closed an old connection of the same addresses, and begins the next.
@@ -300,8 +309,13 @@ package struct StackGate: Sendable {
         socketCount = max(0, socketCount - 1)
         // A UDP socket serves every destination of its port: its flows end by being idle.
         guard let flow, flow.flowProtocol == .tcp else { return }
-        connections[flow] = nil
-        endEgress(flow, .finished, at: now, effects: &effects)
+        let end: EgressReport.End = exchangesEnds ? outcome(of: flow) : .finished
+        if let connection = connections.removeValue(forKey: flow), end == .reset {
+            effects.append(.report(.ended(connection.id, isClean: false)))
+        }
+        closings[flow] = nil
+        flowsUnderReview.remove(flow)
+        endEgress(flow, end, at: now, effects: &effects)
     }
 
     /// libslirp was given the first segment of `flow` and opened no socket for it.

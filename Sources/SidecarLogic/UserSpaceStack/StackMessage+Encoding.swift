@@ -12,6 +12,8 @@ private enum Kind {
     static let egress: UInt8 = 5
     static let counters: UInt8 = 6
     static let settled: UInt8 = 7
+    static let backlog: UInt8 = 8
+    static let ended: UInt8 = 9
     static let answer: UInt8 = 16
     static let unreachable: UInt8 = 17
     static let allow: UInt8 = 18
@@ -23,6 +25,10 @@ private enum Kind {
     static let revokeRange: UInt8 = 24
     static let settle: UInt8 = 25
     static let disown: UInt8 = 26
+    static let resetAfterData: UInt8 = 27
+    static let finish: UInt8 = 28
+    static let exchangeEnds: UInt8 = 29
+    static let abandon: UInt8 = 30
 
     static let opened: UInt8 = 1
     static let refused: UInt8 = 2
@@ -34,6 +40,16 @@ extension StackReport {
         switch self {
         case .ready: return stackMessage(Kind.ready) { _ in }
         case .settled: return stackMessage(Kind.settled) { _ in }
+        case .backlog(let connections, let bytes):
+            return stackMessage(Kind.backlog) {
+                $0.append32(connections)
+                $0.append32(bytes)
+            }
+        case .ended(let id, let isClean):
+            return stackMessage(Kind.ended) {
+                $0.append64(id.number)
+                $0.append(isClean ? 1 : 0)
+            }
         case .question(let id, let tuple):
             return stackMessage(Kind.question) {
                 $0.append64(id.number)
@@ -58,6 +74,12 @@ extension StackReport {
         switch reader.kind {
         case Kind.ready: self = .ready
         case Kind.settled: self = .settled
+        case Kind.backlog: self = .backlog(connections: try reader.uint32(), bytes: try reader.uint32())
+        case Kind.ended:
+            let id = StackQuestionID(number: try reader.uint64())
+            let isClean: UInt8 = try reader.uint8()
+            guard isClean <= 1 else { throw reader.flaw }
+            self = .ended(id, isClean: isClean == 1)
         case Kind.question: self = .question(StackQuestionID(number: try reader.uint64()), try reader.tuple())
         case Kind.flow: self = .flow(StackQuestionID(number: try reader.uint64()), try reader.tuple())
         case Kind.datagram: self = .datagram(try reader.tuple(), try reader.data())
@@ -102,6 +124,10 @@ extension StackCommand {
                 $0.append(until)
             }
         case .revokeRange(let range): stackMessage(Kind.revokeRange) { $0.append(range) }
+        case .resetAfterData(let tuple): stackMessage(Kind.resetAfterData) { $0.append(tuple) }
+        case .finish(let tuple): stackMessage(Kind.finish) { $0.append(tuple) }
+        case .exchangeEnds: stackMessage(Kind.exchangeEnds) { _ in }
+        case .abandon: stackMessage(Kind.abandon) { _ in }
         case .settle: stackMessage(Kind.settle) { _ in }
         case .disown(let tuple): stackMessage(Kind.disown) { $0.append(tuple) }
         }
@@ -126,6 +152,10 @@ extension StackCommand {
         case Kind.allowRange:
             self = .allowRange(try reader.range(), until: try reader.until())
         case Kind.revokeRange: self = .revokeRange(try reader.range())
+        case Kind.resetAfterData: self = .resetAfterData(try reader.tuple())
+        case Kind.finish: self = .finish(try reader.tuple())
+        case Kind.exchangeEnds: self = .exchangeEnds
+        case Kind.abandon: self = .abandon
         case Kind.settle: self = .settle
         case Kind.disown: self = .disown(try reader.tuple())
         default: throw reader.flaw

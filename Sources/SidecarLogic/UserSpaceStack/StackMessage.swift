@@ -31,6 +31,10 @@ package enum StackReport: Hashable, Sendable {
     case counters(StackCounters)
     /// All that the workload had sent when `settle` came has been taken, and told.
     case settled
+    /// Replaces `settled` after `exchangeEnds`, and says what hasn't been delivered yet.
+    case backlog(connections: UInt32, bytes: UInt32)
+    /// The workload's FIN follows the bytes in this connection's socket, or the connection was reset. Only after `exchangeEnds`.
+    case ended(StackQuestionID, isClean: Bool)
 }
 
 /// From the sidecar to the stack.
@@ -43,8 +47,16 @@ package enum StackCommand: Hashable, Sendable {
     case datagram(FourTuple, [UInt8])
     /// The datagram that the workload sent (source first) found nobody: "port unreachable".
     case unreachable(FourTuple)
-    /// The socket of this connection is closed next (the virtual address comes first): reset both its ends.
+    /// Reset both ends of this connection immediately. The virtual address comes first, as in the next two commands.
     case reset(FourTuple)
+    /// Reset the connection after the bytes in its socket.
+    case resetAfterData(FourTuple)
+    /// The end of the connection's socket is a FIN.
+    case finish(FourTuple)
+    /// This sidecar sends `finish`, and understands `backlog`, `ended` and all ends of egress. One of release 0.3.0 doesn't.
+    case exchangeEnds
+    /// Reset the exited workload's connections that lead out of the mesh.
+    case abandon
     /// Flows to this endpoint may be opened until then; nil: as long as nothing revokes it, which also
     /// says that the configuration lists the address itself, so that it may be one of the host's own.
     case allow(IPv4Endpoint, FlowProtocol, until: MonotonicTime?)
@@ -89,6 +101,10 @@ package struct EgressReport: Hashable, Sendable {
         /// The permission was taken back.
         case revoked = 2
         case idle = 3
+        /// The workload or the host outside reset the connection.
+        case reset = 4
+        /// The sidecar gave up the last bytes of its exited workload.
+        case abandoned = 5
     }
 
     package var flowProtocol: FlowProtocol

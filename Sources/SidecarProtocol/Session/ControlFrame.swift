@@ -113,6 +113,8 @@ package enum ControlFrame: Hashable, Sendable {
     case borrows(Bool)
     /// The sender has an address of its own.
     indirect case instance(InstanceStatement)
+    /// The sender delivers a stream whose END has arrived, so its peer needn't wait for the program to read it.
+    case finishesStreams
     case goodbye(CloseReason)
     /// A message between two replicas of one workload's state, as StateGossip encodes it.
     case state([UInt8])
@@ -138,6 +140,7 @@ extension ControlFrame {
         case .borrows(let hasRoom): pending.append(.socket, StreamID(number: 0), [hasRoom ? 1 : 0])
         case .account(let stream, let account): pending.append(.account, stream, account.encoded)
         case .instance(let statement): pending.append(.instance, StreamID(number: 0), statement.encoded)
+        case .finishesStreams: pending.append(.finishesStreams, StreamID(number: 0))
         case .goodbye(let reason): pending.append(.goodbye, StreamID(number: 0), [reason.rawValue])
         case .state(let message): pending.append(.state, StreamID(number: 0), message)
         }
@@ -164,6 +167,7 @@ extension ControlFrame {
             case .socket: return stream.number == 0 ? .borrows(body.first == 1) : .socket(stream)
             case .account: return FlowAccount(reading: body).map { .account(stream, $0) }
             case .instance: return InstanceStatement(parsing: body).map { .instance($0) }
+            case .finishesStreams: return .finishesStreams
             case .goodbye: return .goodbye(try reason(body))
             case .state: return .state(Array(body))
             case .data, .datagram, .end, .credit, .ping, .pong, .rekey1, .rekey2, .rekey3, .rekeyed:

@@ -46,6 +46,8 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case account = 0x84
     /// The sender's `InstanceStatement`. A peer that doesn't know it sees the sender at its workload's address.
     case instance = 0x85
+    /// The sender delivers a stream whose END has arrived, even after a RESET or the end of the session.
+    case finishesStreams = 0x86
 }
 
 package struct FrameHeader: Hashable, Sendable {

@@ -120,8 +120,7 @@ extension Session {
             try begin(header.stream)
             ControlFrame.reset(header.stream, .unreachable).encode(into: &pending)
         case .open, .accepted, .reset, .calls, .verdicts, .head, .policy, .bundle, .instance, .port, .socket,
-            .account,
-            .goodbye, .state:
+            .account, .finishesStreams, .goodbye, .state:
             guard let frame = try ControlFrame.decode(type, header.stream, body) else { return nil }
             return try readControl(frame)
         }
@@ -149,7 +148,8 @@ extension Session {
             guard let stream = try stream(id) else { return nil }
             remove(stream)
             return .control(frame)
-        case .calls, .ask, .verdicts, .head, .policy, .bundle, .borrows, .instance, .goodbye, .state:
+        case .calls, .ask, .verdicts, .head, .policy, .bundle, .borrows, .instance, .finishesStreams,
+            .goodbye, .state:
             return .control(frame)
         }
     }

@@ -67,7 +67,8 @@ extension Session {
         case .head:
             clocks.hasSentHead = true
             frame.encode(into: &pending)
-        case .open, .calls, .ask, .verdicts, .policy, .bundle, .borrows, .instance, .goodbye, .state:
+        case .open, .calls, .ask, .verdicts, .policy, .bundle, .borrows, .instance, .finishesStreams,
+            .goodbye, .state:
             frame.encode(into: &pending)
         }
     }

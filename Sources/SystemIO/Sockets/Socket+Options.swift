@@ -16,6 +16,8 @@ extension Socket {
 
         package static var reuseAddress: Option { general(SO_REUSEADDR) }
         package static var sendBuffer: Option { general(SO_SNDBUF) }
+        /// Keeps an urgent byte in the stream, from which the kernel would otherwise remove it.
+        package static var urgentInline: Option { general(SO_OOBINLINE) }
         package static var noDelay: Option { tcp(TCP_NODELAY) }
         /// IPV6_V6ONLY, which is outside glibc's module map.
         package static var ipv6Only: Option { ipv6(26) }
@@ -59,19 +61,6 @@ extension Socket {
 
     private static func interval(_ milliseconds: Int) -> timeval {
         timeval(tv_sec: milliseconds / 1_000, tv_usec: milliseconds % 1_000 * 1_000)
-    }
-
-    // MARK: Resets
-
-    /// Closes with a reset instead of a FIN.
-    package static func abort(_ socket: Int32) {
-        _ = write(linger(l_onoff: 1, l_linger: 0), .general(SO_LINGER), socket)
-        close(socket)
-    }
-
-    /// Whether another descriptor of the same socket was aborted.
-    package static func isAborted(_ socket: Int32) -> Bool {
-        (read(linger(), .general(SO_LINGER), socket)?.l_onoff ?? 0) != 0
     }
 
     // MARK: The two ends

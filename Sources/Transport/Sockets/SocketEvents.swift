@@ -25,8 +25,10 @@ package final class SocketEvents {
     package static let failed = UInt32(MESH_READY_ERR)
     /// The other side has ended its half, or both; or the connection failed.
     package static let ended = 0x2000 | UInt32(MESH_READY_HUP) | UInt32(MESH_READY_ERR)
-    /// EPOLLRDHUP and EPOLLET.
-    private static let edge: UInt32 = 0x2000 | 1 << 31
+    /// A read stops at an urgent byte, so after this event a short read doesn't mean that the socket is empty.
+    package static let urgent = UInt32(MESH_READY_PRI)
+    /// EPOLLRDHUP, EPOLLET and urgent data.
+    private static let edge: UInt32 = 0x2000 | 1 << 31 | urgent
     /// EPOLLONESHOT.
     private static let oneShot: UInt32 = 1 << 30
 
@@ -154,6 +156,10 @@ package final class SocketEvents {
         eventLoop.assumeIsolated().scheduleTask(in: delay, body)
     }
 
+    package func later(after pause: MonotonicTime.Duration, _ body: @escaping () -> Void) {
+        later(.nanoseconds(Int64(clamping: pause.nanoseconds)), body)
+    }
+
     // MARK: Reading
 
     /// The most bytes that one read takes. It grows while reads are filled, and `trim` makes it small again.
@@ -166,7 +172,7 @@ package final class SocketEvents {
     package static let turnBytes = readBytesMost
 
     package enum Input {
-        /// With `isAll`, the socket had no more bytes.
+        /// With `isAll`, the socket had no more bytes, or an urgent byte follows.
         case bytes(ByteBuffer, isAll: Bool)
         case nothing
         case end

@@ -29,7 +29,8 @@ package struct VolumeWriters: Equatable {
                     "\(directory)/\(MeshPaths.configurationName)", atMost: 16 << 20),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
             else { continue }
-            guard !configuration.images.isEmpty else { continue }
+            guard !configuration.images.isEmpty, access("\(directory)/\(MeshPaths.drainingName)", F_OK) != 0
+            else { continue }
             let spec: WorkloadSpec? = WorkloadSpec.kept(configuration.workload, in: paths)
             let redirected: [Mount] = spec?.mounts.filter(\.isRedirected) ?? []
             let mounted: [String] =

@@ -19,7 +19,9 @@ package enum LaunchProtocolLevel {
     package static let judging: UInt64 = 3
     /// `SidecarMessage.handsOver`.
     package static let handingOver: UInt64 = 4
-    package static let own = handingOver
+    /// `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
+    package static let draining: UInt64 = 5
+    package static let own = draining
 
     /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
     package static let leaveValue = 0x6C65_6176
@@ -51,6 +53,8 @@ package enum LauncherMessage: Hashable, Sendable {
     case leave
     /// The answer to `openPort`: 0 and the socket beside it, or an errno.
     case port(Publication, failure: Int32)
+    /// Give up the bytes that haven't been delivered since `finish`, and exit.
+    case stopDraining
     /// A message of a newer launcher.
     case unknown
 }
@@ -101,6 +105,10 @@ package enum SidecarMessage: Hashable, Sendable {
     case clientRefused
     /// A gateway accepts no more clients, and ends with its last one. The next one is to start beside it.
     case handsOver
+    /// The sidecar is still delivering this many bytes after `finish`, and holds nothing that a successor needs. Sent every second.
+    case draining(bytes: UInt64)
+    /// Some of the program's last bytes weren't delivered. The launcher prints the text.
+    case undelivered(String)
     /// A message of a newer sidecar.
     case unknown
 }
@@ -215,6 +223,7 @@ extension LauncherMessage {
         case .kept(let name): CBOR.array([.unsigned(7), .text(name)]).encoded()
         case .dials: CBOR.array([.unsigned(8)]).encoded()
         case .packets: CBOR.array([.unsigned(105)]).encoded()
+        case .stopDraining: CBOR.array([.unsigned(150)]).encoded()
         case .leave: CBOR.array([.unsigned(70)]).encoded()
         case .port(let line, let failure):
             CBOR.array([.unsigned(71), line.item, .bitPattern(failure)]).encoded()
@@ -238,6 +247,7 @@ extension LauncherMessage {
         case 7: self = .kept(try fields.text(0, "name"))
         case 8: self = .dials
         case 105: self = .packets
+        case 150: self = .stopDraining
         case 70: self = .leave
         case 71: self = try .port(Publication(fields.item(0)), failure: fields.bitPattern(1, "failure"))
         default: self = .unknown
@@ -287,6 +297,8 @@ extension SidecarMessage {
             case .handsOver: [.unsigned(130)]
             case .startState: [.unsigned(140)]
             case .endState: [.unsigned(141)]
+            case .draining(let bytes): [.unsigned(150), .unsigned(bytes)]
+            case .undelivered(let text): [.unsigned(151), .text(text)]
             case .unknown: [.unsigned(0)]
             }
         return CBOR.array(parts).encoded()
@@ -316,6 +328,8 @@ extension SidecarMessage {
         case 130: self = .handsOver
         case 140: self = .startState
         case 141: self = .endState
+        case 150: self = .draining(bytes: try fields.unsigned(0))
+        case 151: self = .undelivered(try fields.text(0))
         default: self = .unknown
         }
     }

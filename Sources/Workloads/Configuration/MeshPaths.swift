@@ -179,6 +179,8 @@ extension MeshPaths {
     package static let systemDomain = "/var/lib/mesh/system"
 
     package static let adminSocketName = "admin.sock"
+    /// Exists while the launch delivers the last bytes of its exited program.
+    package static let drainingName = "draining"
     package static let configurationName = "config"
     /// `LaunchFlags`, where the launch had any.
     package static let flagsName = "flags"

@@ -88,6 +88,7 @@ final class ClientBench {
             events.append(.received(datagram, from: from, to: to))
         }
         func stack(_ stack: StackClient, reports egress: EgressReport) { events.append(.egress(egress)) }
+        func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {}
         func stack(_ stack: StackClient, counts counters: StackCounters) {}
         func stack(_ stack: StackClient, ended reason: String) { events.append(.ended(reason)) }
     }

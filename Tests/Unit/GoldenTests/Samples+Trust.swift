@@ -53,7 +53,8 @@ extension Samples {
             $0.replicaSlot = 3
         }
         try add(
-            "issuer-request", requests, write: { $0.signed(by: given.leafKey) },
+            "issuer-request", requests + [with(requests[1]) { $0.isDraining = true }],
+            write: { $0.signed(by: given.leafKey) },
             read: IssuerRequest.init(canonical:))
         let issued = IssuedCertificate(
             chain: given.chain, bundle: given.bundle, policyHead: given.head, discoveryKey: given.discoveryKey

@@ -71,16 +71,19 @@ extension Samples {
         let toSidecar: [LauncherMessage] = [
             .start(starts[0]), .start(starts[1]), .network(network), .published, .workload(processID: 1),
             .finish(waitStatus: -1), .speaks(2), .kept("k"), .dials, .packets, .leave,
-            .port(ports[0], failure: 98), .unknown,
+            .port(ports[0], failure: 98), .unknown, .stopDraining,
         ]
         try add("launcher-message", toSidecar)
         let toLauncher: [SidecarMessage] = [
             .ready, .failed("f"), .needsNode, .startStack, .endStack, .startScripts, .endScripts, .startState,
             .endState, .refused("r"), .speaks(1), .keep("k"), .release("k"), .goOn(2),
             .verdict(3, passes: true), .left, .openPort(ports[0]), .keepPorts(ports), .clientRefused,
-            .handsOver, .unknown,
+            .handsOver, .unknown, .draining(bytes: 5), .undelivered("u"),
         ]
         try add("sidecar-message", toLauncher)
+        try add(
+            "exit-notice", [ExitNotice(waitStatus: 768)], write: { $0.encoded() },
+            read: ExitNotice.init(canonical:))
         try add(
             "builder-report",
             [BuilderReport.network(network), .dials, .packets, .initial(processID: 1), .failed("f")],

@@ -64,10 +64,10 @@ final class ConnectedPair {
         let client = try #require(Socket.connected(to: endpoint, isBlocking: true))
         defer { for socket in [listener, client] { close(socket) } }
         let (server, source) = try #require(Socket.accept(from: listener))
-        #expect(source == Socket.localEndpoint(of: client) && !Socket.isAborted(server))
+        #expect(source == Socket.localEndpoint(of: client))
         let copy = fcntl(server, F_DUPFD_CLOEXEC, 0)
         Socket.abort(server)
-        #expect(Socket.isAborted(copy))
+        #expect(!Socket.hasFailed(client), "the reset comes with the last close")
         close(copy)
         #expect(Poll.wait(for: .input(client), milliseconds: 60_000) == .ready)
         #expect(Socket.failure(of: client) == ECONNRESET)

@@ -93,7 +93,7 @@ struct NetworkPlanTests {
         #expect(
             workload == common + [
                 "net/ipv4/ip_unprivileged_port_start=0",
-                "net/ipv4/tcp_migrate_req=1",
+                "net/ipv4/icmp_ratemask=0", "net/ipv6/icmp/ratelimit=0", "net/ipv4/tcp_migrate_req=1",
                 "net/ipv4/ping_group_range=0 5",
             ])
     }

@@ -181,6 +181,7 @@ struct DatagramTests {
 final class DatagramState: DatagramOwner {
     let callerPorts = CallerPorts { _ in false }
     let loop: any EventLoop
+    let events: SocketEvents
     let thread: NamespaceThread
     let link = RecordingLink()
     var listener: DatagramListener?
@@ -191,8 +192,9 @@ final class DatagramState: DatagramOwner {
     var unreachable: (source: Endpoint, destination: Endpoint)?
     var ended: CloseReason?
 
-    init(loop: any EventLoop, thread: NamespaceThread) {
+    init(loop: any EventLoop, thread: NamespaceThread) throws {
         self.loop = loop
+        events = try SocketEvents(eventLoop: loop)
         self.thread = thread
     }
 
@@ -246,7 +248,7 @@ struct DatagramFixture {
         let loop = group.next()
         let thread = namespaces.thread
         state = try await loop.submit {
-            NIOLoopBound(DatagramState(loop: loop, thread: thread), eventLoop: loop)
+            NIOLoopBound(try DatagramState(loop: loop, thread: thread), eventLoop: loop)
         }.get()
     }
 
@@ -262,7 +264,7 @@ struct DatagramFixture {
         let routes = pairs.map { WorkloadRoute(kind: .meshTCP, source: $0.0, destination: $0.1) }
         try await run { state in
             let association = InboundAssociation(
-                FlowHandle(number: 1), routes: WorkloadRoutes(routes), loop: state.loop,
+                FlowHandle(number: 1), routes: WorkloadRoutes(routes), events: state.events,
                 sockets: state.thread, callerPorts: state.callerPorts, owner: state)
             state.inbound = association
             let isOpen = try association.open()
@@ -282,6 +284,7 @@ struct DatagramFixture {
 
     func end() async throws {
         close(namespaces.launcher)
+        try await run { $0.events.end() }
         try await group.shutdownGracefully()
     }
 }

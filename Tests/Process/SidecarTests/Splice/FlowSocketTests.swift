@@ -1,6 +1,8 @@
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
+import Primitives
 import SidecarProtocol
 import Testing
 import Transport
@@ -83,12 +85,81 @@ struct FlowSocketTests {
         }
     }
 
-    @Test("a workload that resets its connection before the flow has a stream ends it")
+    @Test("a workload that resets its connection without a byte, before the flow has a stream, ends it")
     func resetWhileWaiting() async throws {
+        try await withSplice { splice in
+            splice.workload.abort()
+            #expect(await splice.eventually { $0.ended == .workloadReset })
+        }
+    }
+
+    @Test("the bytes before a workload's reset wait for the stream, and precede the reset")
+    func bytesBeforeReset() async throws {
         try await withSplice { splice in
             splice.workload.send("early")
             splice.workload.abort()
+            await splice.join()
             #expect(await splice.eventually { $0.ended == .workloadReset })
+            #expect(await splice.run { $0.link.sent == Array("early".utf8) && !$0.link.isFinished })
+        }
+    }
+
+    @Test("a reset that a write has found is no end of the stream, and the answer before it is passed on")
+    func resetFoundByWrite() async throws {
+        try await withSplice { splice in
+            await splice.run { [workload = splice.workload] in
+                $0.flow.join($0.link, StreamID(number: 1))
+                workload.send("no")
+                workload.abort()
+                $0.receive("request")
+            }
+            #expect(await splice.eventually { $0.ended == .workloadReset })
+            #expect(await splice.run { $0.link.sent == Array("no".utf8) && !$0.link.isFinished })
+        }
+    }
+
+    @Test(
+        "the peer's bytes precede its reset, but not a cut", arguments: [CloseReason.workloadReset, .policy])
+    func peerBytesBeforeReset(_ reason: CloseReason) async throws {
+        try await withSplice { splice in
+            await splice.join()
+            await splice.run {
+                $0.flow.receive(ByteBuffer(string: "full"))
+                $0.flow.receiveReset(reason)
+            }
+            if reason == .workloadReset { #expect(splice.workload.receive(4) == "full") }
+            #expect(splice.workload.receiveError() == ECONNRESET)
+        }
+    }
+
+    @Test("a stream whose end has arrived is delivered after its session is gone")
+    func outlivesSession() async throws {
+        try await withSplice { splice in
+            await splice.join()
+            await splice.run {
+                $0.receive(String(repeating: "z", count: 16 << 20))
+                $0.flow.receiveEnd()
+                $0.flow.receiveReset(.sessionLost)
+            }
+            #expect(splice.workload.receiveAll().count == 16 << 20)
+            #expect(splice.workload.receiveError() == 0)
+        }
+    }
+
+    @Test(
+        "an exited program's flow is finished only for a peer that delivers it alone",
+        arguments: [true, false])
+    func finishedAlone(peerFinishes: Bool) async throws {
+        try await withSplice { splice in
+            await splice.run { ($0.link.finishesStreams, $0.link.isAccepted) = (peerFinishes, false) }
+            await splice.join()
+            splice.workload.send("last")
+            splice.workload.close()
+            #expect(await splice.eventually { $0.link.isFinished })
+            #expect(await splice.run { !$0.flow.finishIfDelivered() && $0.flow.undeliveredByteCount == 4 })
+            await splice.run { $0.link.isAccepted = true }
+            #expect(await splice.run { $0.flow.finishIfDelivered() } == peerFinishes)
+            #expect(await splice.run { $0.link.resetReason } == (peerFinishes ? .finished : nil))
         }
     }
 

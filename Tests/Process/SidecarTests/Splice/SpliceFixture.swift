@@ -18,6 +18,8 @@ final class RecordingLink: StreamLink {
     var isFinished = false
     var resetReason: CloseReason?
     var consumedByteCount = 0
+    var isAccepted = true
+    var finishesStreams = true
     /// Bytes that it takes before it says that it is full.
     var room = Int.max
     /// The port of each datagram.
@@ -35,6 +37,8 @@ final class RecordingLink: StreamLink {
     func reset(_ stream: StreamID, _ reason: CloseReason) { resetReason = reason }
     func consumed(_ count: Int, on stream: StreamID) { consumedByteCount += count }
     func send(_ frame: ControlFrame) {}
+    func isAccepted(_ stream: StreamID) -> Bool { isAccepted }
+    func queuedByteCount(on stream: StreamID) -> Int { 0 }
 }
 
 /// The state that the test inspects; on the event loop only.
@@ -46,6 +50,7 @@ final class SpliceState: FlowOwner {
 
     init(_ socket: Int32, on loop: any EventLoop) throws {
         events = try SocketEvents(eventLoop: loop)
+        Socket.resetOnClose(socket)
         flow = FlowSocket(socket, handle: FlowHandle(number: 1), owner: self, events: events)
         flow.begin()
     }

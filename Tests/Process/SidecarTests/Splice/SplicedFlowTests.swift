@@ -179,6 +179,9 @@ private final class LentState {
         func writeDatagram(_ bytes: ByteBuffer, on stream: StreamID, port: UInt16?) {}
         func finish(_ stream: StreamID) {}
         func consumed(_ count: Int, on stream: StreamID) {}
+        func isAccepted(_ stream: StreamID) -> Bool { true }
+        func queuedByteCount(on stream: StreamID) -> Int { 0 }
+        var finishesStreams: Bool { true }
         func reset(_ stream: StreamID, _ reason: CloseReason) { lent?.receiveReset(reason) }
         func send(_ frame: ControlFrame) {
             if case .account(_, let account) = frame { lent?.receiveAccount(account) }
@@ -192,6 +195,7 @@ private final class LentState {
         permit = try #require(
             Authorizer(configuration: WorkloadConfiguration(workload: web), gate: gate)
                 .permit(for: .allow("a test")))
+        for socket in [client, program] { Socket.resetOnClose(socket) }
         lent = LentFlow(client, handle: FlowHandle(number: 1), owner: caller)
         spliced = SplicedFlow(
             program, handle: FlowHandle(number: 2), permit: permit, owner: callee, events: events)

@@ -152,6 +152,17 @@ struct IssuerPolicyTests {
         #expect(!isIssued(ask(&policy, try kept(5, configuration: 1, joins: false), process: 5)))
     }
 
+    @Test("an instance whose program has exited doesn't keep another configuration out")
+    func drainingInstance() throws {
+        var policy = IssuerPolicy(ownUserID: own, isSystem: false)
+        var first = try request(seed: 1, configuration: 1)
+        #expect(isIssued(ask(&policy, first, process: 1)))
+        #expect(!isIssued(ask(&policy, try request(seed: 2, configuration: 2), process: 2)))
+        first.isDraining = true
+        #expect(isIssued(ask(&policy, first, process: 1)))
+        #expect(isIssued(ask(&policy, try request(seed: 2, configuration: 2), process: 2)))
+    }
+
     @Test("a name is free again when every process of its instances has ended")
     func nameIsFreed() throws {
         var policy = IssuerPolicy(ownUserID: own, isSystem: false)

@@ -57,11 +57,22 @@ final class GateBench {
         gate.allow(range, until: until, at: now)
     }
 
-    func passes(_ frame: [UInt8]) -> StackGate.FrameVerdict { gate.passes(frame.span.bytes, at: now) }
-
-    func broke(_ flow: StackFlow) -> [StackGate.Effect] {
-        collect { gate, _, effects in gate.broke(flow, effects: &effects) }
+    /// - Parameter isAtEnd: whether the socket has really ended, if the frame has a FIN.
+    func passes(_ frame: [UInt8], isAtEnd: Bool = true) -> StackGate.FrameVerdict {
+        gate.passes(frame.span.bytes, at: now) { _, _ in isAtEnd }
     }
+
+    func review(_ flow: StackFlow, _ queues: SocketQueues = SocketQueues(hasToWrite: false)) -> [StackGate
+        .Effect]
+    {
+        collect { gate, now, effects in gate.review(flow, queues, at: now, effects: &effects) }
+    }
+
+    func finish(_ tuple: FourTuple) -> [StackGate.Effect] {
+        collect { gate, _, effects in gate.finish(tuple, effects: &effects) }
+    }
+
+    func broke(_ flow: StackFlow) { gate.socketClosed(flow, hasError: true, hasToWrite: false, at: now) }
 
     func reset(_ tuple: FourTuple) -> [StackGate.Effect] {
         collect { gate, _, effects in gate.reset(tuple, effects: &effects) }
@@ -107,7 +118,7 @@ extension [StackGate.Effect] {
         contains {
             switch $0 {
             case .input, .open, .inject: true
-            case .forward, .transmit, .report, .hearSidecar: false
+            case .forward, .transmit, .report, .hearSidecar, .closeInOrder: false
             }
         }
     }

@@ -209,10 +209,15 @@ struct StackGateEgressTests {
     @Test("a connection whose host has gone is reset at both ends, one that isn't open yet is left alone")
     func broken() {
         let bench = opened()
-        #expect(bench.broke(Self.flow).isEmpty)
+        bench.broke(Self.flow)
+        #expect(bench.gate.flowsUnderReview.isEmpty)
         _ = bench.passes(back([.syn, .ack], sequence: 500))
-        let effects = bench.broke(Self.flow)
-        #expect(effects.frames.count == 1 && effects.injected.count == 1)
+        bench.broke(Self.flow)
+        #expect(bench.review(Self.flow).isEmpty)
+        bench.now = bench.now + .seconds(1)
+        let effects = bench.review(Self.flow)
+        #expect(effects.frames.compactMap(\.tcp).map(\.flags) == [[.rst, .ack]])
+        #expect(effects.injected.first?.tcp?.flags == .rst)
     }
 
     @Test("UDP flows, flows and permissions are capped")

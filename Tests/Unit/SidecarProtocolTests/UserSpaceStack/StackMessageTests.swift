@@ -16,7 +16,9 @@ struct StackMessageTests {
         counters.frames = 1
         counters.unreported = .max
         return [
-            .ready, .settled, .question(StackQuestionID(number: 1), tuple),
+            .backlog(connections: 1, bytes: .max), .ended(StackQuestionID(number: 3), isClean: true),
+            .ended(StackQuestionID(number: 3), isClean: false), .ready, .settled,
+            .question(StackQuestionID(number: 1), tuple),
             .flow(StackQuestionID(number: .max), tuple),
             .datagram(tuple, []), .datagram(tuple, [1, 2, 3]), .counters(counters),
             .egress(EgressReport(.tcp, tuple, .opened)),
@@ -29,6 +31,7 @@ struct StackMessageTests {
     static var commands: [StackCommand] {
         [
             .answer(StackQuestionID(number: 7), .open), .answer(StackQuestionID(number: 7), .wait),
+            .exchangeEnds, .abandon, .finish(tuple), .resetAfterData(tuple),
             .settle, .disown(tuple), .serve(tuple.destination), .withdraw(tuple.destination),
             .datagram(tuple, [9]), .unreachable(tuple), .reset(tuple),
             .allow(tuple.destination, .tcp, until: nil),

@@ -1,0 +1,131 @@
+// How the connections of outside clients end: by a FIN, by a reset after the last bytes, or after the program's exit.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarLogic
+import SidecarProtocol
+import SystemIO
+
+extension PortProxy {
+    /// Passes one side's FIN on. The other direction stays open. Returns false if the connection is over.
+    func ended(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool) -> Bool {
+        connection.pointee[hasEnded: isClient] = true
+        let sink: Int32 = connection.pointee[socket: !isClient]
+        guard connection.pointee[hasEnded: !isClient] else {
+            Socket.finish(sink)
+            return true
+        }
+        // The close sends the FIN.
+        Socket.resetOnClose(sink, false)
+        end(connection, .finished, isReset: false)
+        return false
+    }
+
+    // MARK: Resets
+
+    /// One side has reset its connection. The other side gets the remaining bytes first. Always returns false.
+    ///
+    /// - Parameter error: the errno that was taken from the socket, or 0.
+    func fail(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool, error: Int32) -> Bool {
+        var hasEnd: Bool = false
+        if !connection.pointee[hasEnded: isClient] {
+            let rest = Socket.readRemainder(of: connection.pointee[socket: isClient], after: error)
+            rest.bytes.withUnsafeBytes { connection.pointee[unsent: !isClient].append($0) }
+            connection.pointee.count(rest.bytes.count, isFromClient: isClient)
+            hasEnd = rest.hasEnd
+        }
+        connection.pointee.stage = .resetting
+        resets.append(
+            PendingReset(
+                connection: connection, number: connection.pointee.number, isToClient: !isClient,
+                hasEnd: hasEnd,
+                deadline: .beforeReset(at: .current())))
+        return false
+    }
+
+    /// Resets each connection whose last bytes were acknowledged, or have stalled.
+    func continueResets(at now: MonotonicTime) {
+        var pending: [PendingReset] = []
+        swap(&pending, &resets)
+        for var reset in pending where reset.connection.pointee.number == reset.number {
+            let connection: UnsafeMutablePointer<PortProxyConnection> = reset.connection
+            let sink: Int32 = connection.pointee[socket: reset.isToClient]
+            let isAlive: Bool =
+                connection.pointee[unsent: reset.isToClient].send(to: sink) && !Socket.hasFailed(sink)
+            let unsent: Int = connection.pointee[unsent: reset.isToClient].count
+            if unsent == 0, reset.hasEnd {
+                reset.hasEnd = false
+                shutdown(sink, Int32(SHUT_WR))
+            }
+            let left: Int = unsent + Socket.unacknowledgedByteCount(of: sink)
+            if isAlive, left > 0, reset.deadline.check(left, at: now) == nil {
+                resets.append(reset)
+            } else {
+                end(connection, .workloadReset, isReset: true)
+            }
+        }
+    }
+
+    // MARK: After the program's exit
+
+    /// Refuses new clients, and closes the UDP sockets so that a successor can bind their ports. Connections stay open.
+    func closePorts() {
+        stopAccepting()
+        _ = ask { [self] in
+            datagrams.endAll()
+            for index in listeners.indices where listeners[index].descriptor >= 0 {
+                if listeners[index].isStream {
+                    shutdown(listeners[index].descriptor, Int32(SHUT_RDWR))
+                } else {
+                    close(listeners[index].descriptor)
+                    listeners[index].descriptor = -1
+                }
+            }
+        }
+    }
+
+    /// Closes the connections whose clients have been sent everything, and returns what the others have left.
+    func finishDelivered() -> DrainBacklog {
+        let backlog: DrainBacklog? = ask { [self] in
+            var backlog = DrainBacklog()
+            forEachConnection { backlog += finishIfDelivered($0) }
+            return backlog
+        }
+        // A thread that doesn't answer may hold anything.
+        return backlog ?? DrainBacklog(connections: 1, bytes: 1)
+    }
+
+    /// Resets and reports the connections that are left.
+    func resetAll() { _ = ask { [self] in forEachConnection { end($0, .shutdown, isReset: true) } } }
+
+    private func finishIfDelivered(_ connection: UnsafeMutablePointer<PortProxyConnection>) -> DrainBacklog {
+        guard connection.pointee.hasReachedProgram else {
+            drop(connection, isReset: true)
+            return DrainBacklog()
+        }
+        let isOpen: Bool = connection.pointee.stage == .open
+        // The program's FIN may have arrived after the last events.
+        if isOpen { _ = move(connection, isFromClient: false, isToTheEnd: true) }
+        guard connection.pointee.number != 0 else { return DrainBacklog() }
+        let hasEnded: Bool = connection.pointee.hasWorkloadEnded
+        let bytes: Int =
+            connection.pointee.toClient.count + Socket.unreadByteCount(of: connection.pointee.workload)
+            + Socket.unsentByteCount(of: connection.pointee.client, isFinished: hasEnded)
+        guard connection.pointee.stage == .open, hasEnded, bytes == 0 else {
+            return DrainBacklog(connections: 1, bytes: bytes)
+        }
+        end(connection, .finished, isReset: false)
+        return DrainBacklog()
+    }
+}
+
+/// A connection that is reset once one side has the other's last bytes.
+struct PendingReset {
+    let connection: UnsafeMutablePointer<PortProxyConnection>
+    let number: UInt64
+    let isToClient: Bool
+    /// Whether a FIN is still to be passed on.
+    var hasEnd: Bool
+    var deadline: ProgressDeadline
+}

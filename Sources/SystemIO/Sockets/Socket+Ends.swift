@@ -1,0 +1,103 @@
+// The end of a stream connection: resets, and the bytes that its socket still holds.
+
+import Glibc
+
+extension Socket {
+    // MARK: Resets
+
+    /// Makes the socket's last close send a reset, including the close that the kernel performs when this process dies.
+    ///
+    /// Every socket that forwards another connection's bytes has this option until the other connection's FIN is passed on.
+    /// An incomplete stream therefore never ends cleanly.
+    package static func resetOnClose(_ socket: Int32, _ isOn: Bool = true) {
+        var value = linger(l_onoff: isOn ? 1 : 0, l_linger: 0)
+        setsockopt(socket, SOL_SOCKET, SO_LINGER, &value, socklen_t(MemoryLayout<linger>.size))
+    }
+
+    /// Closes with a reset instead of a FIN.
+    package static func abort(_ socket: Int32) {
+        resetOnClose(socket)
+        close(socket)
+    }
+
+    /// Sends a FIN after the queued bytes. The kernel delivers both even if this process dies.
+    package static func finish(_ socket: Int32) {
+        resetOnClose(socket, false)
+        shutdown(socket, Int32(SHUT_WR))
+    }
+
+    /// Whether another owner of this TCP socket has reset it with `mesh_reset`.
+    ///
+    /// That call clears the remote port, while a reset from the network leaves it in place.
+    package static func wasResetLocally(_ socket: Int32) -> Bool {
+        var family: sa_family_t = 0
+        var size = socklen_t(MemoryLayout<sa_family_t>.size)
+        return getsockopt(socket, SOL_SOCKET, SO_PEERNAME, &family, &size) != 0 && errno == ENOTCONN
+    }
+
+    /// Whether the socket has a pending error. Unlike `failure(of:)`, this leaves the error for the next read to find.
+    package static func hasFailed(_ socket: Int32) -> Bool {
+        Poll.events(of: .input(socket)) & POLLERR != 0
+    }
+
+    /// Whether a read that returns 0 stands for a FIN.
+    ///
+    /// The kernel reports a reset once, and later reads return 0. The error is EPIPE only if a FIN preceded the reset.
+    ///
+    /// - Parameter error: the errno that an earlier call took from the socket, or 0.
+    package static func isEndClean(after error: Int32) -> Bool { error == 0 || error == EPIPE }
+
+    /// Reads everything that has arrived, without waiting.
+    ///
+    /// - Parameter error: the errno that an earlier call took from the socket, or 0.
+    /// - Returns: the bytes, and whether a FIN follows them.
+    package static func readRemainder(of socket: Int32, after error: Int32) -> (bytes: [UInt8], hasEnd: Bool)
+    {
+        // The extra byte leaves room for the read that finds the end.
+        let capacity: Int = unreadByteCount(of: socket) + 1
+        var hasEnd: Bool = false
+        let bytes = [UInt8](unsafeUninitializedCapacity: capacity) { buffer, filled in
+            filled = 0
+            while filled < capacity {
+                let count: Int = recv(
+                    socket, buffer.baseAddress.map { $0 + filled }, capacity - filled, Int32(MSG_DONTWAIT))
+                if count < 0, errno == EINTR { continue }
+                guard count > 0 else {
+                    hasEnd = count == 0 && isEndClean(after: error)
+                    return
+                }
+                filled += count
+            }
+        }
+        return (bytes, hasEnd)
+    }
+
+    // MARK: Queues
+
+    /// The ioctl requests FIONREAD, SIOCOUTQ and SIOCOUTQNSD.
+    private enum Queue: UInt32 {
+        case unread = 0x541B
+        case unacknowledged = 0x5411
+        case unsent = 0x894B
+    }
+
+    package static func unreadByteCount(of socket: Int32) -> Int { length(of: .unread, socket) ?? 0 }
+
+    /// The bytes that the other end hasn't acknowledged; a FIN counts as one. For a unix socket, the memory of unread bytes.
+    package static func unacknowledgedByteCount(of socket: Int32) -> Int {
+        length(of: .unacknowledged, socket) ?? 0
+    }
+
+    /// The bytes that haven't left this host, not counting a FIN. For a unix socket, the memory of unread bytes.
+    ///
+    /// - Parameter isFinished: whether a FIN is queued behind them.
+    package static func unsentByteCount(of socket: Int32, isFinished: Bool) -> Int {
+        guard let count = length(of: .unsent, socket) else { return unacknowledgedByteCount(of: socket) }
+        return isFinished ? max(0, count - 1) : count
+    }
+
+    private static func length(of queue: Queue, _ socket: Int32) -> Int? {
+        var count: Int32 = 0
+        return ioctl(socket, UInt(queue.rawValue), &count) == 0 ? Int(count) : nil
+    }
+}

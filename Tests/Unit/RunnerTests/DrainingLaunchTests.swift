@@ -1,0 +1,25 @@
+import Identity
+import Primitives
+import Runner
+import Testing
+
+@Suite("A launch that delivers its program's last bytes")
+struct DrainingLaunchTests {
+    @Test(
+        "it is left alone until its workload stops, then told to give up after the stop timeout, and then killed"
+    )
+    func signals() throws {
+        let start = MonotonicTime(nanoseconds: 1)
+        var launch = DrainingLaunch(
+            of: try WorkloadName(namespace: "default", name: "web"), version: 1, waitStatus: 0,
+            stopTimeout: .seconds(10))
+        #expect(launch.next == nil && launch.signal(at: start + .seconds(1_000)) == nil)
+        launch.stop(at: start)
+        launch.stop(at: start + .seconds(9))
+        #expect(launch.signal(at: start + .milliseconds(9_999)) == nil)
+        #expect(launch.signal(at: start + .seconds(10)) == .giveUp)
+        #expect(launch.signal(at: start + .seconds(14)) == nil)
+        #expect(launch.signal(at: start + .seconds(15)) == .kill)
+        #expect(launch.next == nil)
+    }
+}
