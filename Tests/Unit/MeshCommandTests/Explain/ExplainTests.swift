@@ -159,7 +159,8 @@ import Testing
         start("client", mesh, egress: #""example.com:443","192.0.2.7:53","2001:db8::1:443""#)
         let answer = try mesh.answer("explain", "client", "Example.com:443")
         #expect(answer.exitCode == 0 && answer.text.contains("allows it by egress example.com:443"))
-        #expect(try mesh.answer("explain", "client", "[2001:db8::1]:443").exitCode == 0)
+        let ipv6 = try mesh.answer("explain", "client", "[2001:db8::1]:443")
+        #expect(ipv6.exitCode == 3 && ipv6.text.contains("only IPv4 leaves the mesh"))
         for to in ["example.com:80", "example.org:443", "192.0.2.8:53"] {
             let refused = try mesh.answer("explain", "client", to)
             #expect(refused.exitCode == 3 && refused.text.contains("no rule in egress"))
