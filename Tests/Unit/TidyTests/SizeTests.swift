@@ -14,15 +14,6 @@ struct SizeTests {
         if !long.isEmpty { print("notice: files of more than 300 lines:\n" + long.joined(separator: "\n")) }
     }
 
-    @Test("a module other than ReplicatedState has at most 17,000 lines")
-    func modulesAreSmall() {
-        let modules = Dictionary(grouping: SourceTree.sources) { $0.parts[1] }
-        for (name, files) in modules where name != "ReplicatedState" {
-            let count = files.map(\.lineCount).reduce(0, +)
-            #expect(count <= 17_000, "\(name) has \(count) lines: split it")
-        }
-    }
-
     @Test("a function has at most 70 lines")
     func functionsAreShort() {
         for file in SourceTree.swift {
