@@ -6,7 +6,7 @@ extension Instance {
     var state: String {
         switch status {
         case .success(let report):
-            report["ready"].bool != true ? "starting" : isReady ? "ready" : "waits"
+            isDraining ? "draining" : report["ready"].bool != true ? "starting" : isReady ? "ready" : "waits"
         case .failure(.silent): "silent"
         case .failure: "broken"
         }

@@ -12,6 +12,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 struct RetainedSockets {
     private var sockets: [(name: String, descriptor: Int32)] = []
@@ -25,6 +26,13 @@ struct RetainedSockets {
 
     /// False if the next sidecar has to know of retained sockets before it opens anything itself.
     var isEmpty: Bool { sockets.isEmpty && !dials.isHolding && !packets.isHolding }
+
+    var hasWaitingConnection: Bool {
+        sockets.contains {
+            Poll.events(of: .input($0.descriptor)) & POLLIN != 0
+                && Socket.value(.general(SO_ACCEPTCONN), of: $0.descriptor) == 1
+        }
+    }
 
     // MARK: Sockets
 

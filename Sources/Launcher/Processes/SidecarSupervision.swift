@@ -71,6 +71,9 @@ struct SidecarSupervision {
         begin()
     }
 
+    /// Whether a connection of the program waits for a sidecar to accept it.
+    var hasWaitingCalls: Bool { kept.hasWaitingConnection }
+
     // MARK: What the launcher learns
 
     mutating func becameReady(at now: UInt64) {

@@ -71,6 +71,7 @@ final class Supervisor {
     /// For a workload that `mesh apply` keeps, once it runs.
     private var runner: RunnerWatch?
     var lease = LeaseWatch()
+    private var calls = WaitingCalls()
     /// The program has the processors first.
     private static let tidyPause: UInt64 = 1_000_000_000
 
@@ -99,7 +100,9 @@ final class Supervisor {
     func run() -> Outcome {
         var polled = [Poll.Source](repeating: .input(-1), count: 11)
         while true {
-            if let outcome { return outcome }
+            if let outcome, !isRunning || calls.mayEnd(sidecar, at: MonotonicTime.current().nanoseconds) {
+                return outcome
+            }
             polled[0].descriptor = signalDescriptor
             polled[1].descriptor = builderChannel
             polled[2].descriptor = initChannel
@@ -138,7 +141,8 @@ final class Supervisor {
 
     private func timeout() -> Int32 {
         let dues =
-            isRunning ? [sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy] : [readyBy]
+            isRunning
+            ? [sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy, calls.next] : [readyBy]
         guard let due = dues.compactMap({ $0 }).min() else { return -1 }
         let now = MonotonicTime.current().nanoseconds
         return due <= now ? 0 : Int32(min((due - now) / 1_000_000 + 1, 60_000))

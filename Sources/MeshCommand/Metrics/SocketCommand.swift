@@ -28,7 +28,9 @@ struct SocketCommand: Command {
     static let pathBytesMaximum: Int = 107
 
     func answer() throws -> CommandOutput {
-        let instances: [Instance] = try Instance.named(workload, in: options.directories.paths)
+        let named: [Instance] = try Instance.named(workload, in: options.directories.paths)
+        // An instance whose program has exited may still run beside its successor.
+        let instances: [Instance] = named.allSatisfy(\.isDraining) ? named : named.filter { !$0.isDraining }
         if options.json {
             let list: [JSON] = instances.map {
                 .object([

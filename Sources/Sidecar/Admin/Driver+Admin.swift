@@ -16,7 +16,10 @@ extension Driver {
         guard let route = AdminRoute(request) else { return answer(AdminRoute.refusal(of: request)) }
         switch route {
         case .live: answer(.text(200, "live"))
-        case .ready: answer(stage == .ready && isCertified ? .text(200, "ready") : .text(503, "not ready"))
+        case .ready:
+            answer(
+                stage == .ready && drain == nil && isCertified ? .text(200, "ready") : .text(503, "not ready")
+            )
         case .metrics:
             answer(
                 AdminResponse(

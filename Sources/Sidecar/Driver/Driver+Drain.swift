@@ -6,7 +6,7 @@
 //                                        ▲              │
 //                                        └──── wait ────┘  with bytes left: release the state and the name, tell the launcher
 //
-//   `Drain` decides how long to wait. Sessions, permits and the policy stay in force throughout.
+//   `DrainSchedule` decides how long to wait. Sessions, permits and the policy stay in force throughout.
 
 import CLinuxShims
 import Glibc
@@ -23,7 +23,7 @@ import Workloads
 struct DrainState {
     fileprivate enum Handover { case notStarted, started, done }
 
-    var drain: Drain
+    var schedule: DrainSchedule
     /// The backlog at the last check.
     fileprivate var backlog = DrainBacklog()
     /// The links whose peers hadn't received everything at the last check.
@@ -53,7 +53,8 @@ extension Driver {
             return stopped()
         }
         drain = DrainState(
-            drain: Drain(launcherWaits: launcherSpeech >= LaunchProtocolLevel.draining, at: .current()))
+            schedule: DrainSchedule(
+                launcherWaits: launcherSpeech >= LaunchProtocolLevel.draining, at: .current()))
         // A program may have connected, written and exited before this process saw any of it.
         socketEvents.catchUp()
         peerListener?.close()
@@ -88,7 +89,7 @@ extension Driver {
         let isLeading: Bool = leadsState && now < drain?.leadsUntil ?? now
         backlog.needsGrace = backlog.needsGrace || isLeading
         drain?.backlog = backlog
-        guard let step = drain?.drain.step(backlog, at: now) else { return }
+        guard let step = drain?.schedule.step(backlog, at: now) else { return }
         switch step {
         case .wait(let pause):
             if backlog.bytes > 0, !isLeading { releaseForSuccessor(at: now) }
@@ -135,7 +136,7 @@ extension Driver {
 
     private func closingBytes(at now: MonotonicTime) -> Int {
         guard let state = drain, network != nil else { return 0 }
-        let countedAt: MonotonicTime = state.closingBytes?.at ?? state.drain.startedAt
+        let countedAt: MonotonicTime = state.closingBytes?.at ?? state.schedule.startedAt
         guard now - countedAt >= Driver.closingBytesInterval, let socket = try? diagnosisSocket() else {
             return state.closingBytes?.count ?? 0
         }
@@ -150,7 +151,7 @@ extension Driver {
     private func releaseForSuccessor(at now: MonotonicTime) {
         guard let state = drain, state.handover == .notStarted,
             launcherSpeech >= LaunchProtocolLevel.draining,
-            now - state.drain.startedAt >= Driver.handoverDelay
+            now - state.schedule.startedAt >= Driver.handoverDelay
         else { return }
         drain?.handover = .started
         closeState()
@@ -197,7 +198,7 @@ extension Driver {
             tell(
                 undelivered:
                     "\(losses.count) connection\(losses.count == 1 ? " was" : "s were") reset before the "
-                    + "program's last bytes were delivered (\(reasons)); see mesh records")
+                    + "program's last bytes were delivered (\(reasons)); see mesh flows --ended")
         }
         if let notice { tell(undelivered: notice) }
         stage = .stopping

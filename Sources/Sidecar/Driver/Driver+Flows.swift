@@ -26,16 +26,17 @@ extension Driver: FlowOwner {
     // MARK: Outbound
 
     /// The workload has connected to a peer's address, by a socket that is ours from now on.
-    func dialled(_ socket: Int32, local: Endpoint, remote: Endpoint, prepare: (FlowSocket) -> Void = { _ in })
-    {
-        Socket.resetOnClose(socket)
+    func dialled(_ socket: Int32, local: Endpoint, remote: Endpoint, stack: StackConnection? = nil) {
+        if stack == nil { Socket.resetOnClose(socket) }
         guard stage != .stopping, flows.count + closingCount < flowsMaximum else {
             counters.refusedConnections += 1
+            stack?.reset()
             close(socket)
             return
         }
         let flow = FlowSocket(socket, handle: nextFlow(), owner: self, events: socketEvents)
-        prepare(flow)
+        flow.stack = stack
+        if let stack { stackFlows[stack.id] = flow }
         flows[flow.handle] = flow
         feed(.workloadDialled(flow.handle, source: remote, destination: local, .tcp))
         flow.begin()
@@ -260,7 +261,11 @@ extension Driver: FlowOwner {
         guard let subject = core.subject(of: flow) else { return socket.abort() }
         closingCount += 1
         socket.isAllowed = { [unowned self] in core.allows(subject, at: Now.current()) }
-        socket.completion = { [unowned self] in closingCount -= 1 }
+        socket.completion = { [unowned self] lostBytes in
+            closingCount -= 1
+            guard lostBytes > 0 else { return }
+            logger.notice("reset a connection whose peer has gone, with \(lostBytes) bytes undelivered")
+        }
         socket.start()
     }
 

@@ -85,8 +85,8 @@ extension Driver {
         case .launcherEnded:
             isOrphan = stage != .stopping
             finish()
-            drain?.drain.interrupt()
-        case .message(.stopDraining, _): drain?.drain.interrupt()
+            drain?.schedule.interrupt()
+        case .message(.stopDraining, _): drain?.schedule.interrupt()
         case .clockStepped: feed(.clockStepped)
         case .seesRefusedDials: feed(.seesRefusedDials)
         case .dialsRefused(let dials): refused(dials)

@@ -99,10 +99,8 @@ extension Driver: StackClientDelegate {
             if let state { state.adopt(flow, from: source.description) } else { close(flow) }
             return
         }
-        dialled(flow, local: destination, remote: source) { flow in
-            flow.stack = StackConnection(id, from: source, to: destination, in: stack)
-            stackFlows[id] = flow
-        }
+        let connection = StackConnection(id, from: source, to: destination, in: stack)
+        dialled(flow, local: destination, remote: source, stack: connection)
     }
 
     package func stack(_ stack: StackClient, ended id: StackQuestionID, isClean: Bool) {

@@ -10,6 +10,11 @@ struct WorkloadRoute {
     /// Whether the workload's network may lack it; the next one is tried then.
     var isOptional = false
 
+    /// The source for datagrams. In the workload's own network the destination's port would keep the program from binding it.
+    var datagramSource: Endpoint {
+        kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
+    }
+
     /// From the caller's address, through M, to the workload's own: as its peers see it.
     static func own(_ address: IPAddress, from source: Endpoint, to port: UInt16) -> WorkloadRoute {
         route(.mesh, from: source, to: address, port)

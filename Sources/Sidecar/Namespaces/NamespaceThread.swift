@@ -245,8 +245,6 @@ private enum SocketMaker {
 extension Socket.Option {
     static var bindAddressNoPort: Self { .ip(24) }
     static var ipv6FreeBind: Self { .ipv6(78) }
-    static var receiveErrors: Self { .ip(11) }
-    static var ipv6ReceiveErrors: Self { .ipv6(25) }
     static var transparent: Self { .ip(19) }
 }
 

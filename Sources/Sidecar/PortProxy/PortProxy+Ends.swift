@@ -24,7 +24,7 @@ extension PortProxy {
 
     // MARK: Resets
 
-    /// One side has reset its connection. The other side gets the remaining bytes first. Always returns false.
+    /// Handles the reset of one side. The other side gets the remaining bytes first. Always returns false.
     ///
     /// - Parameter error: the errno that was taken from the socket, or 0.
     func fail(_ connection: UnsafeMutablePointer<PortProxyConnection>, isClient: Bool, error: Int32) -> Bool {

@@ -14,7 +14,7 @@ struct PortProxyConnection {
         /// The workload hasn't answered yet.
         case connecting
         case open
-        /// One side has reset its connection, and the other is getting its last bytes.
+        /// The client or the workload has reset the connection, and the other side is getting its last bytes.
         case resetting
     }
 

@@ -30,8 +30,8 @@ final class ClosingSocket {
 
     /// Asked before each write, so that the policy still applies.
     var isAllowed: () -> Bool = { true }
-    /// Called once, when the socket is closed.
-    var completion: () -> Void = {}
+    /// Called once, when the socket is closed, with the bytes that were given up for lack of progress.
+    var completion: (_ lostBytes: Int) -> Void = { _ in }
 
     private let events: SocketEvents
     private let stack: StackConnection?
@@ -83,7 +83,7 @@ final class ClosingSocket {
         guard socket >= 0 else { return }
         guard isAllowed(), write(), !Socket.hasFailed(socket) else {
             abort()
-            return completion()
+            return completion(0)
         }
         let now = MonotonicTime.current()
         if !remainder.isReset, Socket.unreadByteCount(of: socket) > 0 {
@@ -98,7 +98,7 @@ final class ClosingSocket {
         } else {
             return events.later(after: deadline.pause(at: now)) { [self] in step() }
         }
-        completion()
+        completion(left)
     }
 
     /// Returns false if the connection has failed.

@@ -63,14 +63,14 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private var writeError: Int32 = 0
     /// Whether the stack has seen the workload's FIN; nil until the stack reports an end.
     private var isStackEndClean: Bool?
+    /// The socket's end was read before the stack's report.
+    private var isAwaitingStack = false
     /// Reported, or cut: nothing more is said about this flow.
     private var isOver = false
 
     private var isBroken: Bool { resetDeadline != nil }
 
     private static let roundsAtOnce = 2
-    /// The stack reports an end before it closes its socket, so only a lost report takes this long.
-    private static let stackReportTimeout = TimeAmount.seconds(5)
 
     /// - Parameter socket: connected, non-blocking, reset on close, and the flow's from now on.
     init(
@@ -142,9 +142,8 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     func stackEnded(isClean: Bool) {
         guard !isOver else { return }
         if isStackEndClean == nil { isStackEndClean = isClean }
-        hasInput = true
-        readsUntilEmpty = true
-        if isClean { pump() } else { broke() }
+        if isAwaitingStack { inputEnded(isClean: isClean) }
+        if !isClean { broke() }
     }
 
     /// Reads while there is something, and the link takes it.
@@ -175,10 +174,13 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private func inputEnded(isClean: Bool) {
         guard let isClean = stack == nil ? isClean : isStackEndClean else {
             hasInput = false
-            return events.later(FlowSocket.stackReportTimeout) { [weak self] in
+            guard !isAwaitingStack else { return }
+            isAwaitingStack = true
+            return events.later(after: Limits.endAnnouncementTimeout) { [weak self] in
                 if self?.isStackEndClean == nil { self?.stackEnded(isClean: false) }
             }
         }
+        isAwaitingStack = false
         isInputOver = true
         if isClean { link?.finish(stream) }
         if !isClean { broke() }
@@ -298,9 +300,9 @@ final class FlowSocket: ConnectionFlow, SocketHandler {
     private func endOutputIfDue() {
         guard peerEnded, !isOutputShut, !isOver else { return }
         isOutputShut = true
-        stack?.finish()
+        if let stack { stack.finish() } else { Socket.resetOnClose(socket, false) }
         // If the workload has ended too, the close that follows sends the FIN.
-        if isInputOver { Socket.resetOnClose(socket, false) } else { Socket.finish(socket) }
+        if !isInputOver { shutdown(socket, Int32(SHUT_WR)) }
         endIfFinished()
     }
 

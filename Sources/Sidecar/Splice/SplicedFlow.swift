@@ -73,7 +73,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
         }
         closing = (socket, isCaller)
         socket.isAllowed = { [permit] in permit.isValid }
-        socket.completion = { [weak self] in
+        socket.completion = { [weak self] _ in
             self?.closing = nil
             self?.end(.workloadReset)
         }

@@ -20,10 +20,9 @@ extension StackClient {
                     return end("\(error)")
                 }
             case .end: return end("it closed its socket")
-            case .nothing, nil: return awaitReport()
+            case .nothing, nil: return
             }
         }
-        awaitReport()
     }
 
     /// Returns false if the report breaks the protocol.
@@ -69,6 +68,7 @@ extension StackClient {
         // Withdrawn, while the connection was on its way.
         let isLate = served[tuple.destination] == false
         guard let delegate, !isLate else {
+            reset(from: Endpoint(tuple.destination), to: Endpoint(tuple.source))
             close(flow)
             return true
         }

@@ -113,12 +113,6 @@ package final class StackClient {
         startProcess()
     }
 
-    /// Waits for the process's next report.
-    func awaitReport() {
-        guard let running else { return }
-        events.watchOnce(running.channel.descriptor, for: Readable { [weak self] in self?.takeReports() })
-    }
-
     /// Reports that a descriptor is readable, without reading it: a TAP whose first frame is the process's, a socket whose
     /// messages carry descriptors.
     private final class Readable: SocketHandler {
@@ -313,7 +307,10 @@ package final class StackClient {
         generation = (generation &+ 1) & StackClient.generationMask
         running = Running(
             channel: StackChannel(descriptor: channel), startedAt: MonotonicTime.current())
-        awaitReport()
+        guard
+            events.watchAll(
+                SocketEvents.input, of: channel, for: Readable { [weak self] in self?.takeReports() })
+        else { return end("its socket can't be watched: \(SystemError("epoll_ctl"))") }
         command(.exchangeEnds)
         let now = MonotonicTime.current()
         served = served.filter(\.value)

@@ -16,7 +16,7 @@ extension UserSpaceStack {
         for flow in gate.flowsUnderReview {
             guard let descriptor = sockets[flow] else { continue }
             var queues = SocketQueues(hasToWrite: slirp.poll.hasToWrite(descriptor))
-            if gate.isResetting(flow) {
+            if gate.hasDeadline(flow) {
                 queues.unread = Socket.unreadByteCount(of: descriptor)
                 queues.unacknowledged = Socket.unacknowledgedByteCount(of: descriptor)
                 queues.received = UserSpaceStack.receivedByteCount(of: descriptor) ?? 0
@@ -47,10 +47,19 @@ extension UserSpaceStack {
     }
 
     /// Whether the socket's stream has ended with a FIN after `count` bytes, modulo 2³², all of which libslirp has read.
-    static func isAtEnd(_ descriptor: Int32, after count: UInt32) -> Bool {
-        guard Socket.unreadByteCount(of: descriptor) == 0 else { return false }
+    func isAtEnd(_ flow: StackFlow, after count: UInt32) -> Bool {
+        guard let descriptor = sockets[flow], Socket.unreadByteCount(of: descriptor) == 0 else {
+            return false
+        }
         // A unix socket has no counter, and the sidecar announces its FIN instead.
-        return receivedByteCount(of: descriptor).map { UInt32(truncatingIfNeeded: $0) == count &+ 1 } ?? true
+        guard isOutsideConnection(flow) else { return true }
+        return UserSpaceStack.receivedByteCount(of: descriptor).map(UInt32.init(truncatingIfNeeded:)) == count
+            &+ 1
+    }
+
+    /// Whether the flow's socket is a TCP socket. Connections to virtual addresses have unix sockets.
+    func isOutsideConnection(_ flow: StackFlow) -> Bool {
+        flow.flowProtocol == .tcp && !meshRange.contains(flow.destination.address)
     }
 
     /// The bytes that have arrived at a TCP socket, including a FIN; nil for any other socket.

@@ -27,6 +27,7 @@ import Workloads
 
 package final class UserSpaceStack {
     var gate: StackGate
+    let meshRange: MeshRange
     private var tap: TAPDevice
     private var channel: StackChannel
     private let listener: Int32
@@ -73,9 +74,10 @@ package final class UserSpaceStack {
         self.channel = StackChannel(descriptor: channel)
         self.tap = TAPDevice(descriptor: tap)
         self.listener = listener
+        meshRange = MeshRange(containing: own.number)
         epoll = mesh_epoll_create()
         slirp = SlirpStack(
-            library, range: MeshRange(containing: own.number), poll: PollMirror(epoll: epoll), delegate: self)
+            library, range: meshRange, poll: PollMirror(epoll: epoll), delegate: self)
         guard slirp != nil, epoll >= 0 else { return nil }
     }
 
@@ -347,7 +349,7 @@ package final class UserSpaceStack {
 extension UserSpaceStack: SlirpDelegate {
     func slirpWrote(_ frame: UnsafeRawBufferPointer) {
         let verdict: StackGate.FrameVerdict = gate.passes(frame.bytes, at: .current()) { flow, count in
-            sockets[flow].map { UserSpaceStack.isAtEnd($0, after: count) } ?? false
+            isAtEnd(flow, after: count)
         }
         switch verdict {
         case .pass: tap.write(frame)
@@ -361,7 +363,7 @@ extension UserSpaceStack: SlirpDelegate {
         if let flow = current.flow {
             flows[descriptor] = flow
             sockets[flow] = descriptor
-            if flow.flowProtocol == .tcp { Socket.resetOnClose(descriptor) }
+            if isOutsideConnection(flow) { Socket.resetOnClose(descriptor) }
         }
         current.hasOpened = true
         mayHoldMemory = true
@@ -376,7 +378,7 @@ extension UserSpaceStack: SlirpDelegate {
         churn.closed()
         let flow = flows.removeValue(forKey: descriptor)
         if let flow, sockets[flow] == descriptor { sockets[flow] = nil }
-        if let flow, flow.flowProtocol == .tcp, gate.outcome(of: flow) != .finished {
+        if let flow, isOutsideConnection(flow), gate.outcome(of: flow) != .finished {
             Socket.resetOnClose(descriptor)
         }
         var effects: [StackGate.Effect] = []

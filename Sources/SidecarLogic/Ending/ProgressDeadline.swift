@@ -46,6 +46,8 @@ extension Limits {
     /// A reset waits for the bytes before it until they have stalled this long, and for `resetTimeout` at most.
     package static let resetStallTimeout = MonotonicTime.Duration.seconds(1)
     package static let resetTimeout = MonotonicTime.Duration.seconds(30)
+    /// Sidecar and user-space stack announce an end before they close a socket, so only a lost message takes this long.
+    package static let endAnnouncementTimeout = MonotonicTime.Duration.seconds(5)
     /// A complete stream whose sender has gone waits this long for a stalled reader, about as long as the kernel would.
     package static let orphanStallTimeout = MonotonicTime.Duration.seconds(300)
     /// After the program's exit, its sidecar delivers bytes until they have stalled this long.

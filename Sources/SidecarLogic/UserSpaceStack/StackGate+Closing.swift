@@ -28,7 +28,7 @@ package struct SocketQueues: Sendable {
 }
 
 /// A connection of which at least one direction is ending.
-struct Closing: Sendable {
+struct ConnectionClosing: Sendable {
     enum WorkloadEnd: Equatable {
         case open
         case withheld(sequence: UInt32)
@@ -42,6 +42,8 @@ struct Closing: Sendable {
     var mayEnd = false
     /// The sequence number of a FIN of libslirp's that the workload hasn't been given.
     var withheldEnd: UInt32?
+    /// When the connection is reset if the sidecar hasn't announced that FIN.
+    var announcementDue: MonotonicTime?
     /// The side that has reset the connection, and the wait for its last bytes.
     var failure: (side: Side, deadline: ProgressDeadline)?
     /// Set if the gate has closed the connection of an exited workload.
@@ -71,14 +73,14 @@ extension StackGate {
         guard !segment.flags.isDisjoint(with: [.fin, .rst, .urgent]), let numbers = self[numbers: flow],
             numbers.isOpen, !numbers.isFinished
         else { return effects.append(.input(flow)) }
-        let failed: Closing.Side? = closings[flow]?.failure?.side
+        let failed: ConnectionClosing.Side? = closings[flow]?.failure?.side
         guard failed != .workload else { return }
         if segment.flags.contains(.rst), failed == nil { return fail(flow, at: .workload, now) }
         var cleared: TCPSegment.Flags = []
         if segment.flags.contains(.urgent), !keepsUrgency(segment, flow) { cleared.insert(.urgent) }
         if segment.flags.contains(.fin), closings[flow]?.workloadEnd != .passed {
             cleared.insert(.fin)
-            closings[flow, default: Closing()].workloadEnd = .withheld(sequence: segment.dataEnd)
+            closings[flow, default: ConnectionClosing()].workloadEnd = .withheld(sequence: segment.dataEnd)
             flowsUnderReview.insert(flow)
         }
         effects.append(
@@ -104,7 +106,7 @@ extension StackGate {
     ) -> FrameVerdict? {
         guard segment.flags.contains(.fin) || closings[flow] != nil else { return nil }
         guard let numbers = self[numbers: flow] else { return nil }
-        let closing: Closing? = closings[flow]
+        let closing: ConnectionClosing? = closings[flow]
         guard closing?.failure?.side != .workload else { return .drop }
         if let end = closing?.withheldEnd {
             // libslirp may read on after a false FIN, and numbers those bytes wrongly.
@@ -114,7 +116,9 @@ extension StackGate {
             else { return nil }
             let isComplete: Bool = isAtEnd(flow, segment.dataEnd &- first)
             if isComplete, closing?.mayEnd == true || !needsAnnouncedEnd(flow) { return nil }
-            closings[flow, default: Closing()].withheldEnd = segment.dataEnd
+            closings[flow, default: ConnectionClosing()].withheldEnd = segment.dataEnd
+            closings[flow]?.announcementDue = now + Limits.endAnnouncementTimeout
+            flowsUnderReview.insert(flow)
             if !isComplete { fail(flow, at: .far, now) }
         }
         return segment.flags.contains(.fin)
@@ -134,7 +138,8 @@ extension StackGate {
     /// - Parameter ends: the virtual address first.
     package mutating func finish(_ ends: FourTuple, effects: inout [Effect]) {
         guard let flow = connection(between: ends) else { return }
-        closings[flow, default: Closing()].mayEnd = true
+        closings[flow, default: ConnectionClosing()].mayEnd = true
+        closings[flow]?.announcementDue = nil
         guard closings[flow]?.failure == nil, let sequence = closings[flow]?.withheldEnd.take() else {
             return
         }
@@ -165,8 +170,13 @@ extension StackGate {
         closings[flow]?.failure?.deadline = ProgressDeadline(stall: .seconds(0), limit: .seconds(0), at: now)
     }
 
-    /// Whether a reset is waiting for the connection's last bytes. Only then does `review` need the lengths of the queues.
+    /// Whether a reset is waiting for the connection's last bytes.
     package func isResetting(_ flow: StackFlow) -> Bool { closings[flow]?.failure != nil }
+
+    /// Whether the connection must be reviewed even if nothing happens. Only then does `review` need the lengths of the queues.
+    package func hasDeadline(_ flow: StackFlow) -> Bool {
+        isResetting(flow) || closings[flow]?.announcementDue != nil
+    }
 
     /// Whether libslirp must be kept from seeing the end or the error of the connection's socket.
     package func hasSocketFailed(_ flow: StackFlow) -> Bool { closings[flow]?.failure?.side == .far }
@@ -193,12 +203,14 @@ extension StackGate {
                 resetStack(tuple(of: flow), numbers, effects: &effects)
             }
         case .far?: reviewFailedSocket(flow, closing, numbers, queues, at: now, effects: &effects)
-        case nil: break
+        case nil:
+            if closing.announcementDue.map({ now >= $0 }) == true { fail(flow, at: .far, now) }
+            leaveReviewIfDone(flow)
         }
     }
 
     private mutating func reviewFailedSocket(
-        _ flow: StackFlow, _ closing: Closing, _ numbers: SequenceNumbers, _ queues: SocketQueues,
+        _ flow: StackFlow, _ closing: ConnectionClosing, _ numbers: SequenceNumbers, _ queues: SocketQueues,
         at now: MonotonicTime, effects: inout [Effect]
     ) {
         let expected: UInt32 = numbers.workloadExpects ?? 0
@@ -219,9 +231,14 @@ extension StackGate {
         resetBothEnds(of: tuple(of: flow), self[numbers: flow] ?? numbers, effects: &effects)
     }
 
-    private mutating func fail(_ flow: StackFlow, at side: Closing.Side, _ now: MonotonicTime) {
+    private mutating func leaveReviewIfDone(_ flow: StackFlow) {
+        if case .withheld? = closings[flow]?.workloadEnd { return }
+        if !hasDeadline(flow) { flowsUnderReview.remove(flow) }
+    }
+
+    private mutating func fail(_ flow: StackFlow, at side: ConnectionClosing.Side, _ now: MonotonicTime) {
         guard closings[flow]?.failure == nil else { return }
-        closings[flow, default: Closing()].failure = (side, .beforeReset(at: now))
+        closings[flow, default: ConnectionClosing()].failure = (side, .beforeReset(at: now))
         flowsUnderReview.insert(flow)
     }
 
@@ -229,7 +246,7 @@ extension StackGate {
         of flow: StackFlow, at sequence: UInt32, _ numbers: SequenceNumbers, effects: inout [Effect]
     ) {
         closings[flow]?.workloadEnd = .passed
-        if !isResetting(flow) { flowsUnderReview.remove(flow) }
+        leaveReviewIfDone(flow)
         if let id = connections[flow]?.id {
             if exchangesEnds { effects.append(.report(.ended(id, isClean: true))) }
         } else {
@@ -269,7 +286,7 @@ extension StackGate {
     /// Has libslirp close the socket of an exited workload: in order if `outcome` is `finished`, and otherwise with a reset.
     package mutating func close(_ flow: StackFlow, as outcome: EgressReport.End, effects: inout [Effect]) {
         guard let numbers = self[numbers: flow] else { return }
-        closings[flow, default: Closing()].outcome = outcome
+        closings[flow, default: ConnectionClosing()].outcome = outcome
         resetBothEnds(of: tuple(of: flow), numbers, effects: &effects)
     }
 

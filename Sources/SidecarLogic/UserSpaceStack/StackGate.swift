@@ -117,7 +117,7 @@ package struct StackGate: Sendable {
     var fragments = FragmentAssembler()
 
     // Connections of either kind that are ending.
-    var closings: [StackFlow: Closing] = [:]
+    var closings: [StackFlow: ConnectionClosing] = [:]
     /// The connections whose FIN or reset waits for the bytes before it.
     package internal(set) var flowsUnderReview: Set<StackFlow> = []
     /// Whether the sidecar announces ends and understands reports of them. One of release 0.3.0 or earlier doesn't.

@@ -19,6 +19,9 @@ extension Socket {
         /// Keeps an urgent byte in the stream, from which the kernel would otherwise remove it.
         package static var urgentInline: Option { general(SO_OOBINLINE) }
         package static var noDelay: Option { tcp(TCP_NODELAY) }
+        /// IP_RECVERR and IPV6_RECVERR, which are outside glibc's module map.
+        package static var receiveErrors: Option { ip(11) }
+        package static var ipv6ReceiveErrors: Option { ipv6(25) }
         /// IPV6_V6ONLY, which is outside glibc's module map.
         package static var ipv6Only: Option { ipv6(26) }
     }

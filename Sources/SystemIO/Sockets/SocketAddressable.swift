@@ -63,7 +63,7 @@ extension Endpoint: SocketAddressable {
 
     /// Makes a system call that fills in an address, and that fails with a negative result.
     @inline(__always)
-    package static func filled(
+    static func filled(
         by call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
     ) -> (result: Int, endpoint: Endpoint?) {
         withUnsafeTemporaryAllocation(byteCount: 128, alignment: 8) { raw in

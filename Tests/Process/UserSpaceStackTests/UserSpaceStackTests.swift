@@ -139,9 +139,12 @@ struct UserSpaceStackTests {
         let count = Self.socketCapacity + 60_000
         #expect(world.run("send_zeros a \(count)") == "sent")
         #expect(world.run("close a") == "closed")
-        #expect(world.isEventually("unacknowledged", "0"))
         #expect(world.run("ping 198.18.0.1") == "pong")
+        #expect(
+            world.run("unacknowledged") == "1",
+            "the FIN is acknowledged only after the bytes before it are written")
         #expect(flow.count(to: .max) == count)
+        #expect(world.isEventually("unacknowledged", "0"))
     }
 
     /// The capacity of an unread socket like libslirp's.

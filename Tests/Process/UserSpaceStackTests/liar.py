@@ -24,7 +24,10 @@ def say(message, *descriptors):
 
 def honest_question():
     say(question(1))
-    return channel.recv(65600)
+    # The sidecar's first commands precede the answer, whose kind is 16.
+    while (command := channel.recv(65600)) and command[1] != 16:
+        pass
+    return command
 
 
 ours, theirs = socket.socketpair()

@@ -95,6 +95,18 @@ struct StackGateClosingTests {
         #expect(end.flags == [.fin, .ack] && end.sequence == 501)
     }
 
+    @Test("a socket that the sidecar closes without a word is reset after five seconds")
+    func unannouncedEnd() throws {
+        let bench = try open(.peer)
+        #expect(bench.stack([.fin, .ack], 501, acknowledging: 1001) != .pass)
+        bench.gate.now = bench.gate.now + .milliseconds(4_999)
+        #expect(bench.gate.review(bench.flow).isEmpty && !bench.gate.gate.isResetting(bench.flow))
+        bench.gate.now = bench.gate.now + .milliseconds(1)
+        let segments = (bench.gate.review(bench.flow) + bench.gate.review(bench.flow)).frames.compactMap(
+            \.tcp)
+        #expect(segments.map(\.flags) == [[.rst, .ack]])
+    }
+
     @Test("a failed socket's bytes, and its FIN if it had one, precede the reset", arguments: [true, false])
     func failedSocket(hadEnd: Bool) throws {
         let bench = try open(.egress)

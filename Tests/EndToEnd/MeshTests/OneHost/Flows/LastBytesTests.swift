@@ -120,6 +120,41 @@ struct LastBytesTests {
         }
     }
 
+    @Test("a message is delivered although its program exits while it has no sidecar", arguments: Setting.one)
+    func betweenSidecars(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let reader = try mesh.launch(
+                "sink", serves: ["7000"], accepts: ["source"], command: read(mesh, "listen", 7000))
+            try await reader.says("listens")
+            let program = """
+                import signal, socket
+                signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+                address = socket.gethostbyname("sink.mesh")
+                print("resolved", flush=True)
+                signal.sigwait([signal.SIGUSR1])
+                socket.create_connection((address, 7000)).sendall(bytes(3000))
+                """
+            let source = try mesh.launch(
+                "source", calls: ["sink:7000"], command: mesh.python("source", program))
+            try await source.says("resolved")
+            let launcher = Int(source.process.pid)
+            let sidecars = try mesh.processes(of: "mesh-sidecar")
+            let sidecar = try #require(Processes.children(of: launcher).first(where: sidecars.contains))
+            let others = Processes.descendants(of: launcher).filter { $0 != sidecar }
+            // The launcher is stopped, so that it sees the ends of sidecar and program together.
+            kill(pid_t(launcher), SIGSTOP)
+            try await eventually("the launcher to stop") { Processes.isStopped(launcher) }
+            kill(pid_t(sidecar), SIGKILL)
+            try await eventually("the sidecar to end") { !Processes.isAlive(sidecar) }
+            if let program = others.last { kill(pid_t(program), SIGUSR1) }
+            try await eventually("the program to end") { !others.contains(where: Processes.isAlive) }
+            kill(pid_t(launcher), SIGCONT)
+            let outcome = try await source.outcome()
+            #expect(outcome.isSuccess && outcome.error.isEmpty, "\(outcome)")
+            #expect(try await finish(reader, mesh) == "3000 clean")
+        }
+    }
+
     @Test("a changed config cuts a draining connection, and the launch says so", arguments: Setting.one)
     func cut(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -182,6 +217,7 @@ struct LastBytesTests {
             }
             try await eventually("the first launch to end") { !Processes.isAlive(first) }
             if !readsInTime { #expect(try await finish(reader, mesh).hasSuffix(" reset")) }
+            #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
         }
     }
 }

@@ -32,7 +32,7 @@ package struct DrainBacklog: Hashable, Sendable {
     }
 }
 
-package struct Drain: Sendable {
+package struct DrainSchedule: Sendable {
     package enum Cause: Hashable, Sendable {
         case stalled
         case limitReached
@@ -62,11 +62,11 @@ package struct Drain: Sendable {
     package init(launcherWaits: Bool, at now: MonotonicTime) {
         startedAt = now
         deadline = ProgressDeadline(stall: Limits.drainStallTimeout, limit: Limits.drainTimeout, at: now)
-        graceEnd = now + Drain.grace
-        if !launcherWaits { cutoff = (now + Drain.earlierLauncherTimeout, .earlierLauncher) }
+        graceEnd = now + DrainSchedule.grace
+        if !launcherWaits { cutoff = (now + DrainSchedule.earlierLauncherTimeout, .earlierLauncher) }
     }
 
-    package mutating func interrupt() { cutoff = (startedAt + Drain.shortest, .interrupted) }
+    package mutating func interrupt() { cutoff = (startedAt + DrainSchedule.shortest, .interrupted) }
 
     package mutating func step(_ backlog: DrainBacklog, at now: MonotonicTime) -> Step {
         let cause: Cause? = cutoff.flatMap { now >= $0.at ? $0.cause : nil }
@@ -74,7 +74,7 @@ package struct Drain: Sendable {
         if backlog.bytes > 0 {
             if let cause { return .giveUp(cause) }
             if let expiry { return .giveUp(expiry == .stalled ? .stalled : .limitReached) }
-            graceEnd = now + Drain.grace
+            graceEnd = now + DrainSchedule.grace
         } else if backlog.connections == 0 && !backlog.needsGrace || now >= graceEnd || cause != nil {
             return .done
         }
@@ -84,7 +84,7 @@ package struct Drain: Sendable {
     }
 }
 
-extension Drain.Cause {
+extension DrainSchedule.Cause {
     /// The message for the user when `backlog` is given up.
     package func message(_ backlog: DrainBacklog) -> String {
         let reason: String =

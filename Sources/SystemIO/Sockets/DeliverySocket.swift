@@ -1,17 +1,16 @@
 import Glibc
 import Identity
-import SystemIO
 
-/// A UDP socket that delivers datagrams to the workload by one route, and reports when nothing listens there.
+/// A UDP socket that delivers datagrams to a program on this host, and reports when nothing listens there.
 ///
 /// The socket isn't connected, because a program that listens on all addresses may answer from another one than it was sent to.
-struct DeliverySocket {
-    let descriptor: Int32
+package struct DeliverySocket {
+    package let descriptor: Int32
 
     /// Asks the kernel to report refusals, which it otherwise does only for connected sockets.
     ///
     /// - Parameter descriptor: bound and non-blocking. It is closed if this fails.
-    init?(_ descriptor: Int32, isIPv6: Bool) {
+    package init?(_ descriptor: Int32, isIPv6: Bool) {
         guard Socket.set(isIPv6 ? .ipv6ReceiveErrors : .receiveErrors, on: descriptor) else {
             let code: Int32 = errno
             close(descriptor)
@@ -24,7 +23,7 @@ struct DeliverySocket {
     /// A datagram that finds no room is lost, as on a network.
     ///
     /// - Returns: false if an earlier datagram was refused. This one wasn't sent then.
-    func send(_ bytes: UnsafeRawBufferPointer, to destination: Endpoint) -> Bool {
+    package func send(_ bytes: UnsafeRawBufferPointer, to destination: Endpoint) -> Bool {
         let result: Int32 = destination.withSocketAddress {
             sendto(
                 descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT), $0, $1)
@@ -34,13 +33,13 @@ struct DeliverySocket {
         return result != ECONNREFUSED
     }
 
-    enum Input {
+    package enum Input {
         case datagram(count: Int, port: UInt16)
         case refused
         case nothing
     }
 
-    func receive(into room: UnsafeMutableRawBufferPointer) -> Input {
+    package func receive(into room: UnsafeMutableRawBufferPointer) -> Input {
         let (count, sender) = Endpoint.filled {
             recvfrom(descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT), $0, $1)
         }
@@ -49,18 +48,11 @@ struct DeliverySocket {
     }
 
     /// Whether a datagram was refused since the last call. On one host the refusal arrives during the send.
-    func takeRefusal() -> Bool { Socket.failure(of: descriptor) == ECONNREFUSED }
+    package func takeRefusal() -> Bool { Socket.failure(of: descriptor) == ECONNREFUSED }
 
     /// Discards the kernel's reports of errors, which keep the socket readable.
-    func clearErrors() {
+    package func clearErrors() {
         var byte: UInt8 = 0
         while recv(descriptor, &byte, 1, Int32(MSG_ERRQUEUE) | Int32(MSG_DONTWAIT)) >= 0 {}
-    }
-}
-
-extension WorkloadRoute {
-    /// The source for datagrams. In the workload's own network the destination's port would keep the program from binding it.
-    var datagramSource: Endpoint {
-        kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
     }
 }

@@ -3,22 +3,22 @@ import SidecarLogic
 import Testing
 
 @Suite("How long a sidecar outlives its program")
-struct SidecarDrainTests {
+struct DrainScheduleTests {
     private let start = MonotonicTime(nanoseconds: 1_000_000_000)
 
-    private func waits(_ step: Drain.Step) -> Bool { if case .wait = step { true } else { false } }
+    private func waits(_ step: DrainSchedule.Step) -> Bool { if case .wait = step { true } else { false } }
 
     private func bytes(_ count: Int) -> DrainBacklog { DrainBacklog(connections: 1, bytes: count) }
 
     @Test("nothing to deliver takes no time")
     func empty() {
-        var drain = Drain(launcherWaits: true, at: start)
+        var drain = DrainSchedule(launcherWaits: true, at: start)
         #expect(drain.step(DrainBacklog(), at: start) == .done)
     }
 
     @Test("bytes are given up after 60 s without progress, and not before")
     func stalled() {
-        var drain = Drain(launcherWaits: true, at: start)
+        var drain = DrainSchedule(launcherWaits: true, at: start)
         #expect(waits(drain.step(bytes(9), at: start)))
         #expect(waits(drain.step(bytes(8), at: start + .seconds(59))))
         #expect(waits(drain.step(bytes(8), at: start + .milliseconds(118_999))))
@@ -27,7 +27,7 @@ struct SidecarDrainTests {
 
     @Test("steady progress is given up after 15 minutes")
     func limit() {
-        var drain = Drain(launcherWaits: true, at: start)
+        var drain = DrainSchedule(launcherWaits: true, at: start)
         for second in 0..<900 {
             #expect(waits(drain.step(bytes(1_000 - second), at: start + .seconds(UInt64(second)))))
         }
@@ -36,7 +36,7 @@ struct SidecarDrainTests {
 
     @Test("work without bytes gets one second after the last bytes")
     func grace() {
-        var drain = Drain(launcherWaits: true, at: start)
+        var drain = DrainSchedule(launcherWaits: true, at: start)
         #expect(waits(drain.step(bytes(9), at: start + .seconds(5))))
         #expect(waits(drain.step(bytes(0), at: start + .milliseconds(5_999))))
         #expect(drain.step(DrainBacklog(needsGrace: true), at: start + .seconds(6)) == .done)
@@ -44,7 +44,7 @@ struct SidecarDrainTests {
 
     @Test("a signal ends the drain, but not within its first 200 ms")
     func interrupted() {
-        var drain = Drain(launcherWaits: true, at: start)
+        var drain = DrainSchedule(launcherWaits: true, at: start)
         drain.interrupt()
         #expect(waits(drain.step(bytes(9), at: start + .milliseconds(199))))
         #expect(drain.step(bytes(8), at: start + .milliseconds(200)) == .giveUp(.interrupted))
@@ -52,7 +52,7 @@ struct SidecarDrainTests {
 
     @Test("under an earlier launcher the sidecar gives up in time to write its records")
     func earlierLauncher() {
-        var drain = Drain(launcherWaits: false, at: start)
+        var drain = DrainSchedule(launcherWaits: false, at: start)
         #expect(waits(drain.step(bytes(9), at: start + .milliseconds(1_499))))
         #expect(drain.step(bytes(8), at: start + .milliseconds(1_500)) == .giveUp(.earlierLauncher))
     }
