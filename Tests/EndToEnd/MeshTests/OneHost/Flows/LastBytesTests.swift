@@ -9,7 +9,6 @@ struct LastBytesTests {
     /// Fills the buffers of one connection, reports the count, and exits with 3. With `signal` it first waits for SIGTERM.
     private static let sender = """
         import select, signal, socket, sys
-        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM] if "signal" in sys.argv else [])
         if ":" in sys.argv[1]:
             host, port = sys.argv[1].split(":")
             peer = socket.create_connection((host, int(port)))
@@ -17,6 +16,7 @@ struct LastBytesTests {
             server = socket.create_server(("", int(sys.argv[1])))
             print("listens", flush=True)
             peer = server.accept()[0]
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM] if "signal" in sys.argv else [])
         peer.setblocking(False)
         sent = 0
         while select.select([], [peer], [], 0.5)[1]:
