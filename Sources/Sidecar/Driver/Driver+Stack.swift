@@ -13,6 +13,9 @@ import Transport
 import Workloads
 
 extension Driver: StackClientDelegate {
+    /// A replacement has usually met its callees again within a tenth of this time.
+    private static let reconnectionTimeout = MonotonicTime.Duration.seconds(2)
+
     private var isSlirp: Bool { network?.datapath == .slirp }
 
     /// Waits for the workload's first frame. Without a TAP there is no way out, and no stack.
@@ -81,12 +84,25 @@ extension Driver: StackClientDelegate {
         if destination == range.nameService || stackListeners.contains(listener) {
             return stack.answer(id, .open)
         }
-        let dial = RefusedDial(source: source, destination: destination, .tcp)
         stack.answer(id, .wait)
+        answer(id, of: stack, after: RefusedDial(source: source, destination: destination, .tcp))
+    }
+
+    /// Answers once the callee has been asked for the port.
+    private func answer(_ id: StackQuestionID, of stack: StackClient, after dial: RefusedDial) {
         hold(dial) { [unowned self, weak stack] in
-            let isOpen = stackListeners.contains(listener)
-            if !isOpen { feed(.dialRefused(dial)) }
-            stack?.answer(id, isOpen ? .open : .refuse)
+            guard let stack else { return }
+            if stackListeners.contains(StackListener(dial.destination, .tcp)) {
+                return stack.answer(id, .open)
+            }
+            // A replacement may see a call before it has a session with the callee, whom it can't ask until then.
+            if launch.incarnation > 1,
+                MonotonicTime.current() - startedAt.monotonic < Driver.reconnectionTimeout
+            {
+                return socketEvents.later(.milliseconds(20)) { [self] in answer(id, of: stack, after: dial) }
+            }
+            feed(.dialRefused(dial))
+            stack.answer(id, .refuse)
         }
     }
 
