@@ -43,7 +43,7 @@ final class LentFlow: ConnectionFlow, FlowMeter {
         guard socket >= 0 else { return }
         counted = counted ?? count()
         link = nil
-        // The other sidecar has sent the FIN, or the own program has exited.
+        // The other sidecar has sent the FIN, or this sidecar's program has exited.
         if reason != .finished { _ = mesh_reset(socket) }
         close(socket)
         socket = -1

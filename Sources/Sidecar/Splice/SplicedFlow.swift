@@ -25,7 +25,7 @@ final class SplicedFlow: ConnectionFlow, SocketRelayDelegate {
     /// Reported, or cut: nothing more is said about this flow.
     private var isOver = false
 
-    /// - Parameter socket: of the own program; connected, non-blocking, reset on close, and the flow's from now on.
+    /// - Parameter socket: the callee's connection, non-blocking and reset on close. The flow takes ownership.
     init(
         _ socket: Int32, handle: FlowHandle, permit: FlowPermit, owner: any FlowOwner, events: SocketEvents
     ) {

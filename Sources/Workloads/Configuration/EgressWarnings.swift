@@ -5,7 +5,7 @@ import Identity
 import Primitives
 
 extension WorkloadConfiguration.Egress {
-    /// Why nothing can ever be reached by this line; nil where something may be.
+    /// The reason why this line can never match an address, or nil if it can.
     package var futility: ConfigurationError? {
         guard let host else { return nil }
         guard !NetworkLiteral.isOfHostItself(host) else {
