@@ -70,11 +70,14 @@ struct HardeningTests {
             let sidecar = try #require(try await client.status()["sidecar_pid"].number)
             let memory = ProcessMemory(sidecar)
             #expect((ProcessFile.read("/proc/\(sidecar)/status").firstMatch(of: /VmLck:\s+(\d+)/)?.1) != "0")
-            // The sidecar's static key and its signing key.
+            // On a busy machine the sidecar would replace its keys during the search.
+            kill(pid_t(sidecar), SIGSTOP)
             let secrets = memory.secrets()
+            let found = secrets.map { memory.places(of: $0) }
+            kill(pid_t(sidecar), SIGCONT)
+            // The sidecar's static key and its signing key.
             try #require(secrets.count >= 2)
-            for secret in secrets {
-                let places = memory.places(of: secret)
+            for places in found {
                 #expect(places.count == 1 && places.allSatisfy(\.isLocked), "\(places)")
             }
             try await eventually("the first keys to be gone", within: .seconds(60)) {
