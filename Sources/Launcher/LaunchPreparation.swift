@@ -146,7 +146,7 @@ struct LaunchPreparation {
     private func meetNode(
         _ configuration: WorkloadConfiguration, _ system: MeshPaths
     ) throws(LaunchFailure) -> OwnAddress {
-        if arguments.action == .launch { try NodeStart.ensure(system, programs: programs) }
+        if arguments.action == .launch { try NodeStart.ensure(system, programs: programs, mayReplace: true) }
         return try OwnAddress.of(configuration.workload, in: system, waits: arguments.action == .launch)
     }
 

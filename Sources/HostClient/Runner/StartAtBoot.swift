@@ -50,11 +50,15 @@ package struct StartAtBoot {
 
     private var hasOwnDirectories: Bool { MeshPaths.areChanged(by: MeshPaths.ownVariables) }
 
-    /// By the links that `systemctl enable` makes.
+    /// By the links that `systemctl enable` makes. `add-wants` follows the alias default.target, for example to graphical.target.
     private var isEnabled: Bool {
         let directories =
             unit.isRoot
             ? ["/etc/systemd/system"] : ["\(unit.home)/.config/systemd/user", "/etc/systemd/user"]
-        return directories.contains { access("\($0)/default.target.wants/\(unit.name)", F_OK) == 0 }
+        return directories.contains { directory in
+            FileBytes.names(in: directory).contains {
+                $0.hasSuffix(".target.wants") && access("\(directory)/\($0)/\(unit.name)", F_OK) == 0
+            }
+        }
     }
 }

@@ -8,7 +8,7 @@
 //
 //   All launches of a user share it, so it gets nothing of the one that started it: neither its variables (OwnEnvironment) nor
 //   its limits, priority and processors. Some of those only root could raise again; a later launch that has better ones replaces
-//   the node.
+//   the node, a few times at most. A unit's node is left alone, since the next one would get the same limits.
 
 import CLinuxShims
 import Glibc
@@ -18,9 +18,13 @@ import SystemIO
 import Workloads
 
 enum NodeStart {
-    static func ensure(_ paths: MeshPaths, programs: Programs) throws(LaunchFailure) {
+    /// - Parameter mayReplace: whether a running node with lower limits is ended. Only the start of a launch asks for that.
+    static func ensure(_ paths: MeshPaths, programs: Programs, mayReplace: Bool = false) throws(LaunchFailure)
+    {
         if let node = answering(paths.topicsSocket) {
-            guard isPoor(node) else { return }
+            guard mayReplace, isPoor(node), !SystemNode.serves(paths), !NodeStartUnit.isAvailable,
+                countReplacement(paths)
+            else { return }
             end(node, paths)
         }
         // The node that all users share is started again by its unit.
@@ -99,6 +103,25 @@ extension NodeStart {
         ]
         return its.nice > max(own.nice, wanted.nice)
             || limits.contains { its[keyPath: $0] < min(own[keyPath: $0], wanted[keyPath: $0]) }
+    }
+
+    private static let replacementsMaximum: Int = 3
+    private static let replacementPeriodSeconds: Int = 3_600
+
+    /// Counts a replacement by one byte in a file. Launches whose limits differ in both directions would otherwise take turns.
+    ///
+    /// - Returns: false if too many have happened without a quiet period, or can't be counted.
+    private static func countReplacement(_ paths: MeshPaths) -> Bool {
+        let file: Int32 = open(
+            paths.runtime + "/node.replaced", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard file >= 0 else { return false }
+        defer { close(file) }
+        var status = stat()
+        guard flock(file, LOCK_EX) == 0, fstat(file, &status) == 0 else { return false }
+        if time(nil) - status.st_mtim.tv_sec > replacementPeriodSeconds, ftruncate(file, 0) == 0 {
+            status.st_size = 0
+        }
+        return status.st_size < replacementsMaximum && FileBytes.write([0], to: file)
     }
 
     /// As `mesh node stop` does. Workloads that run don't notice, and launches under way find the next one.

@@ -19,15 +19,21 @@ enum NodeStartUnit {
                 == Directories.paths(for: account, overrides: Dictionary(uniqueKeysWithValues: unset))
     }
 
+    /// Whether the unit is installed and responsible, and its service manager runs.
+    static var isAvailable: Bool {
+        let isRoot: Bool = geteuid() == 0
+        let session: String = Directories.environment("XDG_RUNTIME_DIR") ?? ""
+        return isResponsible
+            && Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private")
+            && directories(isRoot ? "system" : "user").contains { Directories.exists("\($0)/\(name)") }
+    }
+
     /// - Returns: whether the service manager has started it; where not, somebody else must.
     static func start() -> Bool {
         let isRoot = geteuid() == 0
-        let session = Directories.environment("XDG_RUNTIME_DIR") ?? ""
-        guard isResponsible,
-            Directories.exists(isRoot ? "/run/systemd/private" : session + "/systemd/private"),
-            directories(isRoot ? "system" : "user").contains(where: { Directories.exists("\($0)/\(name)") }),
-            case .found(let systemctl) = Programs.search(SystemText("systemctl"))
-        else { return false }
+        guard isAvailable, case .found(let systemctl) = Programs.search(SystemText("systemctl")) else {
+            return false
+        }
         var output: [UInt8] = []
         let words = [systemctl.description] + (isRoot ? [] : ["--user"]) + ["start", name]
         guard let status = try? Spawn.run(words, isSilent: true, output: &output) else { return false }

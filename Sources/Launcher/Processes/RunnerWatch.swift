@@ -19,6 +19,7 @@ struct RunnerWatch {
     private let paths: MeshPaths
     private let program: String
     private var pause = RunnerWatch.pauseMinimum
+    private var foundAt: UInt64 = 0
 
     private static let pauseMinimum: UInt64 = 1_000_000_000
     private static let pauseMaximum: UInt64 = 60_000_000_000
@@ -39,14 +40,16 @@ struct RunnerWatch {
         process = -1
         let isManaged = access("/run/systemd/system", F_OK) == 0
         let ownShare = UInt64(getpid() % 1_000) * 1_000_000
-        next = now &+ (isManaged ? 10 : 1) * RunnerWatch.pauseMinimum &+ ownShare
+        // A runner that dies soon after each start is started less and less often.
+        if now &- foundAt > RunnerWatch.pauseMaximum { pause = RunnerWatch.pauseMinimum }
+        next = now &+ max(pause, (isManaged ? 10 : 1) * RunnerWatch.pauseMinimum) &+ ownShare
     }
 
     mutating func act(at now: UInt64) {
         guard let due = next, now >= due else { return }
         if let runner = NodeStart.answering(paths.runnerSocket) {
             process = runner > 0 ? mesh_pidfd_open(runner) : -1
-            pause = RunnerWatch.pauseMinimum
+            foundAt = now
             next = process >= 0 ? nil : now &+ RunnerWatch.pauseMaximum
             return
         }
