@@ -15,6 +15,18 @@ package enum Directory {
         return try makeOne(path, mode: mode)
     }
 
+    /// Makes a directory and its missing parents with exactly this mode, and waits until the new ones are on the disk.
+    package static func makeDurably(_ path: String, mode: mode_t = 0o700) throws(FileError) {
+        for part in path.split(separator: "/") {
+            let directory: String = String(path[..<part.endIndex])
+            guard try makeOne(directory, mode: mode) else { continue }
+            chmod(directory, mode)
+            guard Durable.sync(directory) || errno == EINVAL, Durable.syncName(directory) else {
+                throw FileError(directory, call: "fsync")
+            }
+        }
+    }
+
     private static func makeOne(_ path: String, mode: mode_t) throws(FileError) -> Bool {
         if mkdir(path, mode) == 0 { return true }
         let code: Int32 = errno

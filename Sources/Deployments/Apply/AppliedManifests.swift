@@ -118,7 +118,7 @@ package struct AppliedManifests {
         try PrivateDirectory.make(parent, in: paths)
         for part in file.path.split(separator: "/").dropLast() {
             parent += "/\(part)"
-            if mkdir(parent, 0o755) == 0 { chmod(parent, 0o755) }
+            try? Directory.makeDurably(parent, mode: 0o755)
             guard FileStatus(parent, followsLink: false)?.isDirectory != true else { continue }
             throw CommandError("\(parent) is no directory", fix: "mesh volume remove it")
         }

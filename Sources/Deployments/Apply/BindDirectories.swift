@@ -4,6 +4,7 @@ import Applications
 import Glibc
 import HostClient
 import HostSupport
+import SystemIO
 import Workloads
 
 enum BindDirectories {
@@ -18,11 +19,7 @@ enum BindDirectories {
                 ordered = ordered ?? Set(StoredOrders.specs(in: paths).values.flatMap(\.paths))
                 guard ordered?.contains(place.path) == false else { continue }
                 // A failure is told by the launch, or by the host that lacks the directory.
-                var parent = ""
-                for part in place.path.split(separator: "/") {
-                    parent += "/" + part
-                    if mkdir(parent, 0o755) == 0 { chmod(parent, 0o755) }
-                }
+                try? Directory.makeDurably(place.path, mode: 0o755)
             }
         }
     }

@@ -54,7 +54,9 @@ package struct VolumeRecords {
         if record != former { try write(record) }
     }
 
-    package func remove(_ record: VolumeRecord) { unlink(file(record)) }
+    package func remove(_ record: VolumeRecord) {
+        if unlink(file(record)) == 0 { Durable.syncName(file(record)) }
+    }
 
     /// The volume is gone, or has content that no order knows of.
     package func forget(_ volume: String) {

@@ -159,6 +159,8 @@ struct ImageChanges {
             }
             // Whatever the caller's umask is: the first becomes the program's root.
             chmod(part, mode)
+            // On Btrfs, a file that the program syncs doesn't take the mode of its directory along.
+            if isKept, part == upper { _ = Durable.sync(part) }
         }
     }
 

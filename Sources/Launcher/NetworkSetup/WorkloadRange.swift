@@ -38,8 +38,9 @@ enum WorkloadRange {
         }
         // A full disk doesn't stop a launch. Each launch has a new file of its own, since several may begin at once.
         let new = "\(file).\(getpid())"
-        for path in [paths.state + "/addresses", directory] { mkdir(path, 0o700) }
-        try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8), isDurable: false, draft: new)
+        try? Directory.makeDurably(directory)
+        // Without this file, the workload's records would make it count as one of an earlier release.
+        try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8), draft: new)
         return ranges
     }
 

@@ -113,6 +113,7 @@ struct HostsRestore: Command {
         // The node's user may have another number on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
             _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
+            guard Durable.syncDisk(of: draft) else { throw DiskSpace.failure(draft) }
         }
         DomainChange.endNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"

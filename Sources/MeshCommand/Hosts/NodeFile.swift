@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 enum NodeFile {
@@ -51,7 +52,7 @@ enum NodeFile {
     static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
         try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
         try KeyFiles.replace(file, bytes)
-        chmod(file, 0o644)
+        guard chmod(file, 0o644) == 0, Durable.sync(file) else { throw DiskSpace.failure(file) }
     }
 
     private static func lists(_ configuration: NodeConfiguration) -> [(name: String, entries: [String])] {

@@ -57,7 +57,7 @@ struct StateMigration {
         for state in kept {
             let old = paths.stateDataDirectory(state.workload)
             let aside = "\(directory)/\(state.workload.namespace).\(state.workload.name)"
-            guard rename(old, aside) == 0 else {
+            guard Durable.rename(old, to: aside) else {
                 tell(state.workload, "can't be moved: \(errorText(errno))")
                 continue
             }
@@ -66,7 +66,7 @@ struct StateMigration {
                 _ = try (StateImportCommand.parse(words)).answer()
                 notes.append("the state of \(state.workload) has come along; as it was, it is in \(aside)")
             } catch {
-                rename(aside, old)
+                _ = Durable.rename(aside, to: old)
                 tell(state.workload, "can't be imported: \(error)")
             }
         }

@@ -3,6 +3,7 @@ import Glibc
 import HostSupport
 import ReplicatedState
 import StateFiles
+import SystemIO
 import Workloads
 
 struct StateRecover: Command {
@@ -83,7 +84,7 @@ struct StateRecover: Command {
         for number in 1... {
             let target = directory.replacing("/slot-", with: "/before-recovery-\(number)-slot-")
             guard FileStatus(target) == nil else { continue }
-            guard rename(directory, target) == 0 else {
+            guard Durable.rename(directory, to: target) else {
                 throw CommandError(
                     "\(directory) can't be moved: \(errorText(errno))", fix: "check its directory's owner")
             }

@@ -39,7 +39,7 @@ enum DomainChange {
             (paths.policyDirectory, "policy"),
         ]
         for (directory, name) in directories where FileStatus(directory) != nil {
-            guard rename(directory, "\(aside)/\(name)") == 0 else {
+            guard Durable.rename(directory, to: "\(aside)/\(name)"), Durable.syncName(directory) else {
                 throw CommandError(
                     "\(directory) can't be moved to \(aside): \(errorText(errno))", fix: "move it")
             }

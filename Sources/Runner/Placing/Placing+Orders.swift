@@ -71,7 +71,8 @@ extension Placing {
     func keepFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
         reviewFallback(of: key)
-        files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: false, at: now)
+        // In a domain the store keeps it too.
+        files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
         store?.write(PlacementOrder.formerPrefix + key, bytes)
     }
 

@@ -62,7 +62,16 @@ extension Runner {
     /// Writes a volume's file that came with an order, as it was on the applying host.
     private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
         let path = files.paths.volumeDirectory(file.name, of: workload.namespace)
-        guard FileBytes.read(path, limit: file.content.count, followsLink: false) != file.content else {
+        let (mode, isRoot): (mode_t, Bool) = (mode_t(file.mode & 0o777), geteuid() == 0)
+        if FileBytes.read(path, limit: file.content.count, followsLink: false) == file.content {
+            // A power failure under an earlier release may have lost the mode and the owner.
+            var status = stat()
+            guard lstat(path, &status) == 0,
+                status.st_mode & 0o777 != mode
+                    || isRoot && (status.st_uid, status.st_gid) != (file.user, file.group)
+            else { return }
+            if isRoot { lchown(path, file.user, file.group) }
+            if chmod(path, mode) == 0 { _ = Durable.sync(path) }
             return
         }
         var directory = files.paths.volumeDirectory("", of: workload.namespace)
@@ -70,14 +79,16 @@ extension Runner {
         // Any user of an image may enter a volume's directories.
         for part in file.name.split(separator: "/").dropLast() {
             directory += part + "/"
-            mkdir(directory, 0o755)
+            if mkdir(directory, 0o755) == 0 { Durable.syncName(String(directory.dropLast())) }
             var status = stat()
             guard lstat(String(directory.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
                 throw RunnerFailure("\(directory) is no directory", fix: "remove it: mesh volume remove")
             }
         }
-        try checked(FileBytes.replace(path, with: file.content))
-        chmod(path, mode_t(file.mode & 0o777))
-        if geteuid() == 0 { chown(path, file.user, file.group) }
+        try checked(
+            FileBytes.replace(path, with: file.content) { draft in
+                if isRoot { fchown(draft, file.user, file.group) }
+                return fchmod(draft, mode) == 0
+            })
     }
 }

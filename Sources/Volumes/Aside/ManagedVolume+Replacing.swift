@@ -68,7 +68,7 @@ extension ManagedVolume {
     /// Of a link only the link is renamed, so a user's directory stays as it is.
     func setAside(_ paths: MeshPaths) throws {
         if FileStatus(directory, followsLink: false) != nil, case let location = placeAside(paths) {
-            guard rename(directory, location) == 0 else { throw DiskSpace.failure(location) }
+            guard Durable.rename(directory, to: location) else { throw DiskSpace.failure(location) }
         }
         VolumeRecords(paths: paths).forget(title)
     }

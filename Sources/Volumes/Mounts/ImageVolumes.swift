@@ -35,7 +35,7 @@ package enum ImageVolumes {
                 fix: "check whether the disk has room")
         }
         symlink(volume.directory, former)
-        _ = Durable.syncName(volume.directory)
+        for changed in [volume.directory, former] { Durable.syncName(changed) }
     }
 
     /// The next workload of that name begins with new ones, as under docker. Those that the file protects stay as named volumes do.

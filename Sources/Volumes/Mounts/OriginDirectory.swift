@@ -26,9 +26,7 @@ package enum OriginDirectory {
         if path.isWithin(path: paths.volumesDirectory) {
             try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
         }
-        let former = umask(0o022)
-        defer { umask(former) }
-        do { try Directory.make(path, mode: 0o755, parentMode: 0o755) } catch {
+        do { try Directory.makeDurably(path, mode: 0o755) } catch {
             throw WriteFailure.unwritable(error.path, code: error.code)
         }
     }

@@ -5,8 +5,14 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Images
+import SystemIO
 
 enum SnapshotUnpacking {
+    /// The output of a worker that has synced all entries itself.
+    private static let syncedReport: [UInt8] = Array("synced\n".utf8)
+    /// For more entries, one sync of the whole disk is quicker.
+    private static let singleSyncsMaximum: Int = 256
+
     /// - Returns: the directory that holds each volume under its name.
     static func unpack(_ directory: String) throws -> String {
         let script = #"rm -rf -- "$3/tree" && mkdir -- "$3/tree" && exec "$1" "$2" unpack "$3""#
@@ -17,6 +23,7 @@ enum SnapshotUnpacking {
                 "the snapshot can't be unpacked: \(ImageToolErrors.lastOutput(run.errorOutput))",
                 fix: "check the room on the disk, and mesh check for this user's ids")
         }
+        if run.output != syncedReport { try DiskSpace.sync(directory) }
         return directory + "/tree"
     }
 
@@ -40,17 +47,20 @@ enum SnapshotUnpacking {
         for (entry, path) in zip(index.entries, paths).reversed() {
             if let node = index.nodes[entry.node] { try describe(path.terminated, as: node, entry) }
         }
-        sync(zip(index.entries, paths).filter { index.nodes[$0.0.node]?.type == S_IFDIR }.map(\.1))
+        // Owners and modes need a sync of their own. Links and pipes can't be opened for one.
+        if paths.count <= singleSyncsMaximum,
+            index.nodes.values.allSatisfy({ $0.isFile || $0.type == S_IFDIR }),
+            paths.allSatisfy(sync)
+        {
+            _ = FileBytes.write(syncedReport, to: STDOUT_FILENO)
+        }
     }
 
-    /// Syncs the directories alone: the files are on the disk already, and a sync of the whole disk may take seconds.
-    private static func sync(_ paths: [[UInt8]]) {
-        for path in paths {
-            let directory = open(path.terminated, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)
-            guard directory >= 0 else { continue }
-            fsync(directory)
-            close(directory)
-        }
+    private static func sync(_ path: [UInt8]) -> Bool {
+        let file: Int32 = open(path.terminated, O_RDONLY | O_NOFOLLOW)
+        guard file >= 0 else { return false }
+        defer { close(file) }
+        return fsync(file) == 0
     }
 
     private static func describe(_ path: [CChar], as node: SnapshotIndex.Node, _ entry: SnapshotIndex.Entry)

@@ -1,4 +1,4 @@
-// The state directory lies on ext4 in a file. A copy of that file lacks all that is still in memory, as a disk does after a power failure.
+// The state directory lies on a file system in a file. A copy of that file lacks all that is still in memory, as a disk does after a power failure.
 
 import Foundation
 import Testing
@@ -9,14 +9,19 @@ import Testing
 struct PowerFailureTests {
     /// `survives NAME PATH…` prints the name if these files of the state directory are the same after a power failure.
     private static let script = """
-        state=$1 image=$2 PATH=$PATH:/usr/sbin; cd "$3"
-        truncate -s 96M disk && mkfs.ext4 -q disk && mkdir -p "$state" after
-        mount -o loop,commit=600 disk "$state" && chmod 700 "$state"
+        state=$1 image=$2 type=$4 options=loop PATH=$PATH:/usr/sbin; cd "$3"
+        truncate -s 320M disk && mkfs.$type -q disk >&2 && mkdir -p "$state" after
+        if [ "$type" = xfs ]; then options+=,nouuid; else options+=,commit=600; fi
+        mount -o $options disk "$state" && chmod 700 "$state"
         trap 'mesh rm shop/web plain/web pods/web >&2 || true; mesh node stop >&2' EXIT
         survives() (
             name=$1; shift
-            cp disk cut && mount -o loop cut after
-            for path; do diff -r --no-dereference "$path" "after${path#"$state"}" >&2 || name=lost; done
+            cp --sparse=always disk cut && mount -o $options cut after
+            list() { find "$1" -printf '%P %m %U:%G\\n' | sort; }
+            for path; do
+                cut=after${path#"$state"}
+                diff -r --no-dereference "$path" "$cut" >&2 && diff <(list "$path") <(list "$cut") >&2 || name=lost
+            done
             umount after && echo "$name"
         )
         mesh image import "$image" one >&2
@@ -42,7 +47,7 @@ struct PowerFailureTests {
         """,
         "config.yaml": """
         name: plain
-        services: {web: {image: one, command: [sleep, "1000"], configs: [greeting]}}
+        services: {web: {image: one, command: [sleep, "1000"], configs: [{source: greeting, uid: "70", mode: 0750}]}}
         configs: {greeting: {content: hello}}
         """,
         "pod.yaml": """
@@ -57,13 +62,14 @@ struct PowerFailureTests {
         """,
     ]
 
-    @Test("the files of a finished command outlast a power failure", arguments: [Setting(.veth, .root)])
-    func finishedCommands(_ setting: Setting) async throws {
-        try await Mesh.with(setting) { mesh in
+    @Test("the files of a finished command outlast a power failure", arguments: ["ext4", "xfs", "btrfs"])
+    func finishedCommands(type: String) async throws {
+        try Skip.unlessInstalled("mkfs." + type)
+        try await Mesh.with(Setting(.veth, .root)) { mesh in
             let image = try await ImageMaker(mesh: mesh).make("one", ["sleep"])
             for (name, text) in Self.files { try mesh.write(text, to: name) }
             let outcome = try await mesh.host(
-                "unshare", "-m", "bash", "-ec", Self.script, "bash", mesh.state, image, mesh.work,
+                "unshare", "-m", "bash", "-ec", Self.script, "bash", mesh.state, image, mesh.work, type,
                 within: .seconds(180))
             #expect(outcome.output == "image\nvolumes\nbackup\nrestore\nconfig\nConfigMap\n", "\(outcome)")
         }
