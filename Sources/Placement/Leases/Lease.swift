@@ -28,6 +28,8 @@ package struct Lease: Sendable {
         package var ready: Set<String> = []
         /// Hosts that a person has declared off. Majorities are counted without them.
         package var off: Set<String> = []
+        /// Hosts that may not run the service. At most one of them votes, to break a tie.
+        package var witnesses: Set<String> = []
         /// False while the record can't be written.
         package var mayChangeVoters = true
 
@@ -186,15 +188,21 @@ package struct Lease: Sendable {
     }
 
     /// The next step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
-    /// two voters would stop the service by its absence.
+    /// two voters would stop the service by its absence. The home also votes alone rather than depend on a witness.
     private func nextVoters(_ facts: Facts) -> [String] {
         let present = record.voters.hosts
         let others = present.filter { $0 != host }
-        let living =
-            [host] + others.filter(facts.living.contains)
+        let living: [String] =
+            others.filter(facts.living.contains)
             + facts.ready.subtracting(present).subtracting(facts.off).subtracting([host]).sorted()
-        let all = living + others.filter { !facts.living.contains($0) }
-        let wanted = all.prefix(living.count >= 5 ? 5 : all.count >= 3 ? 3 : 1)
+        let silent: [String] = others.filter { !facts.living.contains($0) }
+        let runners: [String] = [host] + living.filter { !facts.witnesses.contains($0) }
+        let witnesses: [String] = living.filter(facts.witnesses.contains)
+        let answering: [String] = runners + witnesses.prefix(1)
+        let seated: [String] = runners.count == 1 && !witnesses.isEmpty ? runners : answering + silent
+        let wanted = seated.prefix(answering.count >= 5 ? 5 : seated.count >= 3 ? 3 : 1)
+        // Silent voters leave first, so that those that remain always have a majority.
+        let all: [String] = runners + witnesses + silent
         if let missing = wanted.first(where: { !present.contains($0) }) {
             return (present + [missing]).sorted()
         }

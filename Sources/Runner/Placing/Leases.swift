@@ -129,6 +129,11 @@ extension Placing {
         }
         var facts = Lease.Facts(term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
         let others = placer.others
+        facts.witnesses = Set(
+            others.filter { other in
+                seals.invitations[other.host]?.contains { $0.matches(name) } == false
+                    || !placement.conditions.allSatisfy(other.meets)
+            }.map(\.host))
         for other in others where placer.isAlive(other.host, at: now) {
             facts.living.insert(other.host)
             if let stored = other.details.leases[name]?.record, stored.origin == record.origin,

@@ -12,6 +12,8 @@ struct SealWatch {
     var sealing = OrderSealing(seed: Sealer.random())
     /// When keys, trust and the hosts of earlier releases are looked at next.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
+    /// The workloads that each host was invited to run, as far as that is known. Only leases need them.
+    fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// By the files of their certificates.
     fileprivate var keys: [String: ReaderKey] = [:]
     /// The readers for which this host's status was sealed.
@@ -125,11 +127,12 @@ extension Placing {
             (hostStatus: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
         }
         var earlier = EarlierHosts()
-        if !others.isEmpty {
+        if !others.isEmpty || !leases.all.isEmpty {
             let file = FileBytes.read(
                 paths.withDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
             let known = file.flatMap { try? KnownHosts(canonical: $0) }
-            earlier = EarlierHosts(others, known: known?.hosts ?? [:], own: host)
+            seals.invitations = (known?.hosts ?? [:]).mapValues(\.names).filter { !$0.value.isEmpty }
+            if !others.isEmpty { earlier = EarlierHosts(others, known: known?.hosts ?? [:], own: host) }
         }
         guard earlier != facts.earlier else { return }
         (facts.earlier, seals.sealing.earlier, isOutdated) = (earlier, earlier, true)

@@ -22,6 +22,34 @@ struct LeaseTests {
     }
 
     @Test(
+        "hosts that may not run the service have one seat at most, and can't stop it by leaving",
+        arguments: [(1, 1), (2, 3), (3, 3), (4, 5), (5, 5)], [true, false])
+    func witnesses(counts: (runners: Int, voters: Int), wereSeated: Bool) {
+        var world = LeaseWorld(hosts: counts.runners + 3, seed: 1)
+        // An earlier release has chosen the voters by their names.
+        if wereSeated { world.run(seconds: 15) }
+        world.witnesses = ["h1", "h2", "h3"]
+        world.run(seconds: 15)
+        let voters = world.hosts[0].disk.voters.hosts
+        #expect(
+            voters.count == counts.voters && voters.count(where: world.witnesses.contains) <= 1, "\(voters)")
+        for index in 1...3 { world.reset(index, for: 600_000) }
+        #expect(world.run(within: 40) { $0.writers != ["h0"] } == nil)
+        #expect(world.violation == nil)
+    }
+
+    @Test("a home whose only peer is gone doesn't depend on the witness")
+    func lastWitness() {
+        var world = LeaseWorld(hosts: 3, seed: 1)
+        world.witnesses = ["h2"]
+        world.run(seconds: 15)
+        for index in 1...2 {
+            world.reset(index, for: 600_000)
+            #expect(world.run(within: 20) { $0.writers != ["h0"] } == nil)
+        }
+    }
+
+    @Test(
         "a home that is cut off, one way or both, stops within 5 s, and another host goes on",
         arguments: [(true, true, 12), (true, false, 12), (false, true, 30)])
     func cut(sending: Bool, receiving: Bool, seconds: Int) {

@@ -43,6 +43,8 @@ struct LeaseWorld {
     var cuts: [[Int]]
     /// Whether messages are also lost, repeated and late.
     var isRough = false
+    /// Hosts that may not run the service.
+    var witnesses: Set<String> = []
     private var messages: [(due: Int, to: Int, message: LeaseMessage)] = []
     /// The terms in which a program has begun, in their order.
     private(set) var terms: [LeaseTerm] = []
@@ -178,6 +180,7 @@ struct LeaseWorld {
         }
         facts.isRunning = hosts[index].program != nil
         facts.off = hosts[index].off
+        facts.witnesses = witnesses
         facts.mayChangeVoters = hosts[index].fullUntil <= time
         let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.advance(facts, at: now)
         guard lease.record == hosts[index].disk || hosts[index].fullUntil <= time else { return }
