@@ -15,7 +15,7 @@ package struct ComposeService {
     let host: ComposeHost
     package var workload: ComposeWorkload
     private(set) var findings: [ComposeFinding] = []
-    private(set) var offers: [FileNote] = []
+    var offers: [FileNote] = []
     var routes: [TraefikLabels.Route] = []
     /// See `TraefikLabels.openMiddlewares`.
     var openMiddlewares: Set<String> = []
@@ -103,6 +103,15 @@ package struct ComposeService {
     mutating func tell(_ fate: ComposeKey.Fate, at line: Int? = nil) {
         findings.append(
             ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
+    }
+
+    /// Records how another key of the service is handled, if the file has it.
+    mutating func tell(_ fate: ComposeKey.Fate, of key: String) {
+        guard let found = value.entry(named: key) else { return }
+        findings.append(
+            ComposeFinding(
+                file: found.value.source.path, line: found.line, key: "services.\(entry.key).\(key)",
+                fate: fate))
     }
 
     mutating func refuseTrue(_ value: ComposeValue, _ fate: ComposeKey.Fate) throws(FileNote) {
@@ -303,48 +312,5 @@ package struct ComposeService {
         var texts: [String] = []
         for entry in try value.pairs() { texts.append("\(entry.key)=\(try entry.value.string(entry.key))") }
         return texts
-    }
-
-    // MARK: State
-
-    /// `state: eventual`: the service's own program isn't run, and mesh's state answers in its place.
-    private mutating func readState(_ value: ComposeValue) throws(FileNote) {
-        let text = try value.string("state")
-        let consistency = try value.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.consistency(text)
-        }
-        guard consistency != .none else { return }
-        configuration.consistency = consistency
-        configuration.image = ImageSettings()
-        configuration.user = .automatic
-        configuration.command = host.stateRelay
-        configuration.restart = .always
-        configuration.health = try value.checked { () throws(ConfigurationError) in
-            try ConfigurationGrammar.healthCheck("tcp://localhost:6379")
-        }
-        configuration.health?.restarts = false
-        workload.build = nil
-        workload.hostPaths = []
-        workload.files = []
-        workload.grantedPaths = []
-        workload.volumeSources = []
-        tell(
-            .otherwise(
-                "no image is run: mesh's own state answers, which every instance of \(entry.key) shares"))
-    }
-
-    private mutating func offerState() {
-        let name =
-            configuration.image.name.split(separator: "/").last?.prefix { $0 != ":" && $0 != "@" } ?? ""
-        guard ["redis", "valkey", "keydb"].contains(name), configuration.consistency == .none else { return }
-        offers.append(
-            FileNote(
-                entry.line,
-                ConfigurationError(
-                    "\(entry.key) could be answered by mesh's own state, which several hosts share",
-                    fix:
-                        "write x-mesh: {state: eventual} into the service (docs/guides/redis-state.md says what it answers)"
-                ),
-                file: value.source.path))
     }
 }

@@ -93,6 +93,8 @@ package struct ComposeWorkload: Sendable {
     package var pulling = Pulling.whenMissing
     /// Images that are fetched again at each apply, where they came from a registry.
     package var followedImages: [String] = []
+    /// Settings and data that the service runs without.
+    package var warnings: [String] = []
     /// Health checks are disabled, including the image's own.
     package var isUnchecked = false
     /// Services that share its network, itself first: one for each of its programs. Empty where none does.

@@ -1,0 +1,109 @@
+// A service whose Redis is replaced by mesh's own state.
+
+import Identity
+import Primitives
+import Workloads
+
+extension ComposeService {
+    /// `state: eventual`: the service's own program isn't run, and mesh's state answers in its place.
+    mutating func readState(_ value: ComposeValue) throws(FileNote) {
+        let text = try value.string("state")
+        let consistency = try value.checked { () throws(ConfigurationError) in
+            try ConfigurationGrammar.consistency(text)
+        }
+        guard consistency != .none else { return }
+        try reportDroppedSettings(at: value)
+        configuration.consistency = consistency
+        configuration.image = ImageSettings()
+        configuration.user = .automatic
+        configuration.command = host.stateRelay
+        configuration.restart = .always
+        configuration.health = try value.checked { () throws(ConfigurationError) in
+            try ConfigurationGrammar.healthCheck("tcp://localhost:6379")
+        }
+        configuration.health?.restarts = false
+        workload.build = nil
+        workload.hostPaths = []
+        workload.files = []
+        workload.grantedPaths = []
+        workload.volumeSources = []
+        tell(
+            .otherwise(
+                "no image is run: mesh's own state answers, which every instance of \(entry.key) shares"))
+    }
+
+    mutating func offerState() {
+        let name =
+            configuration.image.name.split(separator: "/").last?.prefix { $0 != ":" && $0 != "@" } ?? ""
+        guard ["redis", "valkey", "keydb"].contains(name), configuration.consistency == .none,
+            redisSettings.access.isEmpty
+        else { return }
+        offers.append(
+            FileNote(
+                entry.line,
+                ConfigurationError(
+                    "\(entry.key) could be answered by mesh's own state, which several hosts share",
+                    fix:
+                        "write x-mesh: {state: eventual} into the service (docs/guides/redis-state.md says what it answers)"
+                ),
+                file: value.source.path))
+    }
+
+    /// The state starts without a password, so a service that restricts its clients must not be replaced.
+    private mutating func reportDroppedSettings(at location: ComposeValue) throws(FileNote) {
+        let settings: RedisSettings = redisSettings
+        guard settings.access.isEmpty else {
+            throw location.note(
+                "state: would let clients in without the protection of \(settings.access.joined(separator: ", "))",
+                fix:
+                    "remove state: to keep Redis; or remove those settings and ports:, and then set a password by ACL SETUSER"
+            )
+        }
+        for key in ["command", "entrypoint", "environment", "env_file", "volumes", "configs", "secrets"] {
+            tell(.otherwise("it has no effect beside state:, since no image is run"), of: key)
+        }
+        if !settings.others.isEmpty {
+            workload.warnings.append(
+                "state: drops these settings: \(settings.others.joined(separator: ", "))")
+        }
+        let written: [String] = configuration.image.volumes.filter { !$0.isReadOnly }.compactMap { volume in
+            switch volume.source {
+            case .named(let name): "the volume \(name)"
+            case .path(let path): path
+            case .memory: nil
+            }
+        }
+        guard !written.isEmpty else { return }
+        workload.warnings.append(
+            "state: doesn't read the keys that Redis has saved in \(written.joined(separator: " and ")); they stay there"
+                + " (docs/guides/redis-state.md)")
+    }
+
+    private var redisSettings: RedisSettings {
+        var settings = RedisSettings(
+            words: configuration.image.entrypoint + configuration.command,
+            variables: configuration.image.environment, targets: configuration.image.volumes.map(\.target),
+            read: mountedText)
+        if let build = workload.build {
+            let file: String = build.dockerfile ?? build.context + "/Dockerfile"
+            settings.add(dockerfile: build.inline ?? (try? readerContext.read(file)) ?? "")
+        }
+        return settings
+    }
+
+    /// The text of a file that the service mounts; nil if it isn't mounted, or can't be read.
+    private func mountedText(at path: String) -> String? {
+        let volumes: [Volume] = configuration.image.volumes.filter { path.isWithin(path: $0.target) }
+        guard let volume = volumes.max(by: { $0.target.count < $1.target.count }) else { return nil }
+        switch volume.source {
+        case .path(let source): return try? readerContext.read(source + path.dropFirst(volume.target.count))
+        case .memory: return nil
+        case .named(let name):
+            switch workload.files.first(where: { $0.name == name })?.content {
+            case .text(let text)?: return text
+            case .copy(let source)?: return try? readerContext.read(source)
+            case .output?, nil: return nil
+            }
+        }
+    }
+}

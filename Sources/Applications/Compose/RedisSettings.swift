@@ -1,0 +1,114 @@
+// The names of the settings that a service gives to Redis, Valkey, KeyDB or Dragonfly. Values are never kept.
+
+struct RedisSettings {
+    /// Settings that restrict clients, and config files that might, since they can't be read.
+    private(set) var access: [String] = []
+    private(set) var others: [String] = []
+
+    /// These count wherever they occur, also in a script that writes a config.
+    private static let passwords: Set<String> = ["requirepass", "aclfile", "rename-command"]
+    private static let restrictions: Set<String> = passwords.union([
+        "user", "include", "tls-port", "tls-cert-file", "tls",
+    ])
+    private static let anyAddresses: Set<String> = ["0.0.0.0", "*", "::", "-::*", "::*", "::0"]
+    private static let variablePrefixes: [String] = ["REDIS_", "VALKEY_", "KEYDB_", "DFLY_"]
+
+    /// - Parameters:
+    ///   - words: the entry point and the command.
+    ///   - targets: the service's mount points.
+    ///   - read: the text of a mounted file.
+    init(words: [String], variables: [String], targets: [String], read: (String) -> String?) {
+        var arguments: [String] = words
+        for variable in variables {
+            let name: String = variable.prefix { $0 != "=" }.uppercased()
+            let value = String(variable.drop { $0 != "=" }.dropFirst())
+            guard !value.isEmpty, RedisSettings.variablePrefixes.contains(where: name.hasPrefix) else {
+                continue
+            }
+            if name.hasSuffix("_ARGS") || name.hasSuffix("_FLAGS") {
+                arguments.append(value)
+            } else {
+                add(name, restricts: RedisSettings.restricts(variable: name, value))
+            }
+        }
+        let tokens: [String] = arguments.flatMap(RedisSettings.tokens)
+        add(arguments: tokens)
+        // Bitnami's images read these files by themselves.
+        let mounted: [String] = targets.flatMap { target in
+            target.hasSuffix("/mounted-etc")
+                ? [target + "/redis.conf", target + "/overrides.conf"] : [target]
+        }
+        let named: [String] = zip([""] + tokens, tokens).filter { previous, token in
+            RedisSettings.isConfig(token) || previous.hasSuffix("-server") && token.contains("/")
+        }.map(\.1)
+        for path in named + mounted.filter(RedisSettings.isConfig) {
+            if let text = read(path) {
+                add(config: text, at: path)
+            } else if named.contains(path) || targets.contains(path) {
+                add("\(path), which can't be read here", restricts: true)
+            }
+        }
+        for script in tokens where script.hasPrefix("/") && !named.contains(script) {
+            add(arguments: read(script).map(RedisSettings.tokens) ?? [])
+        }
+    }
+
+    mutating func add(dockerfile: String) {
+        let tokens: [String] = RedisSettings.tokens(dockerfile)
+        add(arguments: tokens)
+        for token in tokens where RedisSettings.isConfig(token) {
+            add("\(token) of its Dockerfile", restricts: true)
+        }
+    }
+
+    private static func isConfig(_ path: String) -> Bool { path.hasSuffix(".conf") || path.hasSuffix(".acl") }
+
+    /// A word may be a whole line for a shell.
+    private static func tokens(_ text: String) -> [String] {
+        text.split { $0.isWhitespace || "\"'=,;[]".contains($0) }.map(String.init)
+    }
+
+    private static func restricts(variable name: String, _ value: String) -> Bool {
+        let parts: [Substring] = name.split(separator: "_")
+        guard !parts.contains("MASTER"), !parts.contains("EMPTY") else { return false }
+        return name.hasSuffix("_TLS_ENABLED")
+            ? !["no", "false"].contains(value.lowercased())
+            : name.hasSuffix("_DISABLE_COMMANDS")
+                || ["PASSWORD", "PASS", "REQUIREPASS", "ACLFILE"].contains(where: parts.contains)
+    }
+
+    private static func restricts(_ name: String, _ values: [String]) -> Bool {
+        switch name {
+        case "bind": !values.isEmpty && !values.contains(where: anyAddresses.contains)
+        case "tls": true
+        default: !values.isEmpty && restrictions.contains(name)
+        }
+    }
+
+    private mutating func add(arguments: [String]) {
+        for (index, token) in arguments.enumerated() {
+            let name: String = token.drop { $0 == "-" }.lowercased()
+            guard token.hasPrefix("--") && !name.isEmpty || RedisSettings.passwords.contains(name) else {
+                continue
+            }
+            let values: [String] = Array(arguments[(index + 1)...].prefix { !$0.hasPrefix("--") }.prefix(8))
+            add(token, restricts: RedisSettings.restricts(name, values))
+        }
+    }
+
+    private mutating func add(config: String, at path: String) {
+        add(path, restricts: false)
+        for line in config.split(whereSeparator: \.isNewline).map({ RedisSettings.tokens(String($0)) }) {
+            guard let name = line.first?.lowercased(), RedisSettings.restricts(name, Array(line.dropFirst()))
+            else {
+                continue
+            }
+            add("\(name) in \(path)", restricts: true)
+        }
+    }
+
+    private mutating func add(_ name: String, restricts: Bool) {
+        guard !access.contains(name), restricts || !others.contains(name) else { return }
+        if restricts { access.append(name) } else { others.append(name) }
+    }
+}
