@@ -229,6 +229,7 @@ package enum AgentProcesses {
         case HostSocket.subcommand: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.run(Array(words.dropFirst()))
         case VolumeExamination.subcommand: VolumeExaminer.run(Array(words.dropFirst()))
+        case VolumeRecord.lastCopiesSubcommand: LastCopies.run()
         case MarkerAttribute.subcommand: MarkerAttribute.run(Array(words.dropFirst()))
         default: return
         }

@@ -100,8 +100,8 @@ final class Runner {
     private var isEnding = false
     /// The host shuts down: until then it waits for other hosts to take its work over.
     var handsOverUntil: MonotonicTime?
-    /// Whether it ends as soon as all workloads have.
-    private var isClosing = false
+    /// Nil until the hand-over is finished.
+    var closing: ShutdownStep?
     /// When an idle runner exits; nil while it manages a workload or serves a client.
     private var idleUntil: MonotonicTime?
     /// When the memory for work that is done is given back; nil once it was.
@@ -170,16 +170,13 @@ final class Runner {
     /// - Returns: false if it is to end.
     private func work() -> Bool {
         if calm.hasEvent, !calm.isCalm { leanAt = MonotonicTime.current() + .seconds(5) }
-        if !isClosing {
+        if closing == nil {
             clock.look(at: Now.current(), for: &supervisor)
             startScheduled()
             scale(at: MonotonicTime.current())
         }
         settle()
-        if handsOverUntil != nil, !isClosing, isHandedOver(at: MonotonicTime.current()) {
-            isClosing = true
-            carryOut(supervisor.close(at: MonotonicTime.current()))
-        }
+        advanceShutdown(at: MonotonicTime.current())
         killLateEndings(at: MonotonicTime.current())
         tendDraining(at: MonotonicTime.current())
         tendHistory(at: MonotonicTime.current())
@@ -189,7 +186,7 @@ final class Runner {
         notifyWatchers()
         reviewCalm(at: MonotonicTime.current())
         let isWaiting: Bool = !draining.isEmpty || supervisor.kept.values.contains(where: \.phase.isEnding)
-        if isEnding || isClosing && !isWaiting { return false }
+        if isEnding || closing == .done && !isWaiting { return false }
         return !isIdle(at: MonotonicTime.current())
     }
 

@@ -133,3 +133,8 @@ extension VolumeRecord.Backups {
         return time > limit ? nil : WallTime(seconds: Int64(max(time, foundTime > limit ? 0 : foundTime)))
     }
 }
+
+extension VolumeRecord {
+    /// The hidden subcommand of `mesh` that the runner starts when its host shuts down.
+    package static let lastCopiesSubcommand: String = "volume-last-copies"
+}

@@ -211,9 +211,11 @@ package struct InstanceSupervisor: Sendable {
     }
 
     /// Ends all that runs, and changes nothing of what is wanted: the next runner starts it again.
-    package mutating func close(at now: MonotonicTime) -> [Order] {
+    ///
+    /// - Parameter spared: a workload that runs on until a later call.
+    package mutating func close(sparing spared: WorkloadName? = nil, at now: MonotonicTime) -> [Order] {
         isClosing = true
-        return kept.values.sorted { $0.slot < $1.slot }
+        return kept.values.filter { $0.slot.workload != spared }.sorted { $0.slot < $1.slot }
             .flatMap { change($0, at: now) }
     }
 

@@ -1,9 +1,20 @@
 // A host that is shut down in the ordinary way hands its work over first, as after `mesh hosts drain`. It takes work again once it is
-// back. Workloads that only this host can run end with it.
+// back. Workloads that only this host can run end with it, and their copies are then renewed a last time.
 
+import Glibc
+import Identity
 import Placement
 import Primitives
+import SystemIO
 import Workloads
+
+/// The steps of a shutdown after the hand-over.
+enum ShutdownStep: Equatable {
+    /// The domain's store keeps running, since the last copies need it.
+    case endingPrograms
+    case copying(process: pid_t, until: MonotonicTime)
+    case done
+}
 
 extension Runner {
     func beginHandOver(at now: MonotonicTime) {
@@ -11,8 +22,51 @@ extension Runner {
         placing?.isShuttingDown = true
     }
 
-    /// Whether no other host will take anything more. The heartbeat has this asked each second.
-    func isHandedOver(at now: MonotonicTime) -> Bool {
+    /// The heartbeat has this called each second.
+    func advanceShutdown(at now: MonotonicTime) {
+        guard let handsOverUntil else { return }
+        switch closing {
+        case nil:
+            guard isHandedOver(at: now) else { return }
+            guard hasCopiedVolumes else { return finishShutdown(at: now) }
+            closing = .endingPrograms
+            carryOut(supervisor.close(sparing: .domainStore, at: now))
+        case .endingPrograms?:
+            guard !supervisor.kept.values.contains(where: { $0.phase.isEnding && !$0.spec.volumes.isEmpty })
+            else { return }
+            let variables: [String] = [
+                "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",
+                "PATH=/usr/local/bin:/usr/bin:/bin",
+            ]
+            guard let process = launch.runGroup(mesh: [VolumeRecord.lastCopiesSubcommand], with: variables)
+            else { return finishShutdown(at: now) }
+            let until: MonotonicTime = min(
+                now + Limits.lastCopiesDuration, handsOverUntil + Limits.closingDuration)
+            closing = .copying(process: process, until: until)
+        case .copying(let process, let until)?:
+            let status: Int32? = ChildProcess.reapIfEnded(process)
+            guard status != nil || until <= now else { return }
+            if status == nil { kill(-process, SIGKILL) }
+            log(status == 0 ? "the copies are up to date" : "not all copies have got the last writes")
+            finishShutdown(at: now)
+        case .done?: return
+        }
+    }
+
+    private func finishShutdown(at now: MonotonicTime) {
+        closing = .done
+        carryOut(supervisor.close(at: now))
+    }
+
+    private var hasCopiedVolumes: Bool {
+        guard let placing else { return false }
+        return placing.works.values.contains {
+            $0.home == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
+        }
+    }
+
+    /// Whether no other host will take anything more.
+    private func isHandedOver(at now: MonotonicTime) -> Bool {
         guard let placing, placing.isHeard(at: now), let until = handsOverUntil, now < until else {
             return true
         }
@@ -27,4 +81,7 @@ extension Runner {
 extension Limits {
     /// With the time that programs have to end, this is within the stop timeout of the runner's unit.
     static let handOverDuration = MonotonicTime.Duration.seconds(45)
+    static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)
+    /// Counts from the latest end of the hand-over, and ends ten seconds before that stop timeout.
+    static let closingDuration: MonotonicTime.Duration = .seconds(65)
 }

@@ -40,8 +40,31 @@ package struct HeldCopy {
     package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: HostLink) throws {
         link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
         try finishTransfer()
-        try files.receive(digest, over: link) { try announce(record, digest) }
+        // A newer snapshot may have fewer owners than the one that is held.
+        if let failure = try reviewOwners(), isSnapshot(digest) { throw failure }
+        do { try files.receive(digest, over: link) { try announce(record, digest) } } catch let unusable
+            as SnapshotOwners.Unusable
+        {
+            throw unusable.error
+        }
         try publish(record)
+    }
+
+    private func isSnapshot(_ digest: [UInt8]) -> Bool {
+        FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map { BLAKE2b.hash($0) } == digest
+    }
+
+    /// Notes in the copy's record whether this host could unpack it, so that other hosts don't count on one that it can't.
+    private func reviewOwners() throws -> CommandError? {
+        guard var held = record else { return nil }
+        var failure: CommandError?
+        // The next transfer repairs a damaged index.
+        do { try files.requireOwners() } catch { failure = (error as? SnapshotOwners.Unusable)?.error }
+        if held.trouble != failure?.what ?? "" {
+            held.trouble = failure?.what ?? ""
+            try VolumeRecords(paths: paths).write(held)
+        }
+        return failure
     }
 
     /// Takes the record if the copy is that very snapshot. No content changes, so an old point can do no harm here.
@@ -49,7 +72,7 @@ package struct HeldCopy {
         try finishTransfer()
         guard let held = record, CopyRules.isSame(offered, as: held),
             VolumeRecords(paths: paths).copies(of: volumes).count == 1,
-            FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map({ BLAKE2b.hash($0) }) == digest
+            isSnapshot(digest), try reviewOwners() == nil
         else { return false }
         try publish(offered)
         return true
@@ -141,7 +164,7 @@ package struct HeldCopy {
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.remove()
-            guard rename(store.directory, taken.directory) == 0 else {
+            guard Durable.rename(store.directory, to: taken.directory) else {
                 throw DiskSpace.failure(taken.directory)
             }
         }

@@ -77,6 +77,13 @@ struct CopyReceiver {
         throw CommandError("a draft doesn't replace the copy", fix: "finish the move")
     }
 
+    /// Throws if the snapshot that the store holds can't be unpacked on this host.
+    func requireOwners() throws {
+        try replay()
+        let held: PagedIndex = try index(indexFile)
+        try SnapshotOwners(cachedIn: store.directory, of: held).require(for: held, in: store.directory)
+    }
+
     /// Notes that a transfer is under way. The note has a byte where an earlier one may have left files behind.
     private func begin(with names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
@@ -180,7 +187,9 @@ struct CopyReceiver {
         if FileStatus(unfinishedFile)?.size != 0 { try sweep(keeping: [old, new]) }
         var wanted: [WantedFile] = []
         var bytes = 0
+        var owners = try SnapshotOwners(cachedIn: store.directory, of: old)
         try new.forEachChange(since: old) { id, former, node in
+            if let node { owners.add(node) }
             guard let node, node.isFile, case let isNew = former?.isFile != true, isNew || !isDraft else {
                 return
             }
@@ -193,6 +202,7 @@ struct CopyReceiver {
             bytes += size * (isNew ? 1 : 2)
         }
         try DiskSpace.need(bytes + 1, at: store.directory)
+        try owners.require(for: new, in: store.directory)
         return wanted
     }
 

@@ -1,0 +1,50 @@
+// Renews this host's copies once more when it shuts down, after the programs have ended.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import SystemIO
+import Workloads
+
+package enum LastCopies {
+    /// The hidden subcommand `VolumeRecord.lastCopiesSubcommand`. The runner ends it when the shutdown can wait no longer.
+    package static func run() -> Never {
+        let paths: MeshPaths = .current()
+        guard let hosts = DomainHosts.ofVolumes(paths), let view = try? hosts.volumeView(),
+            let groups = try? hosts.groups().filter({ $0.home == view.list.host && $0.copies > 1 })
+        else {
+            AgentLog.write("no last copies are made, since this host doesn't hear the others")
+            exit(1)
+        }
+        // A large volume must not use up the time of the others.
+        let children: [pid_t?] = groups.map { group in
+            ChildProcess.fork(parentDeathSignal: SIGKILL) { renew(group, view, paths) ? 0 : 1 }
+        }
+        let statuses: [Int32?] = children.map { $0.map { ChildProcess.wait(for: $0) } }
+        exit(statuses.allSatisfy { $0 == 0 } ? 0 : 1)
+    }
+
+    private static func renew(_ group: VolumeGroup, _ view: VolumeView, _ paths: MeshPaths) -> Bool {
+        // A holder that is shutting down too is no candidate for new copies, but still takes the changes.
+        let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
+            $0.host != group.home && !$0.details.copies(of: group.volumes).isEmpty
+        }.map(\.host)
+        let targets: [String] =
+            holders.isEmpty ? Array(group.candidates(among: view.hosts).prefix(1)) : holders
+        var sender: CopySender?
+        var served: Int = 0
+        for host in targets {
+            do {
+                sender = try sender ?? CopySender(group, tries: 5, paths)
+                try sender?.send(over: try HostLink(to: host, paths))
+                served += 1
+            } catch {
+                AgentLog.write(
+                    "the last copy of \(group.title) for \(host) has failed: \(CommandError(error))")
+            }
+        }
+        return served > 0 && served == targets.count
+    }
+}
