@@ -6,7 +6,7 @@ package enum Mutations {
     package typealias Property = (name: String, check: @Sendable ([UInt8]) -> Void)
 
     /// `make fuzz` sets other numbers; a failure is found again by its seed.
-    static let rounds = number("MESH_FUZZ_ROUNDS") ?? 3000
+    package static let rounds = number("MESH_FUZZ_ROUNDS") ?? 3000
     static let seed = number("MESH_FUZZ_SEED") ?? 2026
 
     private static func number(_ variable: String) -> Int? {

@@ -1,0 +1,161 @@
+// The header of an entry in a tar stream, in the ustar, pax and GNU formats.
+
+struct TarHeader {
+    enum Kind { case file, hardLink, link, device, directory, pipe }
+
+    /// The values that extension headers give to the next entry.
+    struct Overrides {
+        fileprivate var name: [UInt8]?
+        fileprivate var target: [UInt8]?
+        fileprivate var size: Int?
+    }
+
+    static let blockBytes: Int = 512
+    static let extensionBytesMaximum: Int = 1 << 20
+    static let end: [UInt8] = [UInt8](repeating: 0, count: 2 * blockBytes)
+
+    private enum Field {
+        static let name: Range<Int> = 0..<100
+        static let mode: Range<Int> = 100..<108
+        static let size: Range<Int> = 124..<136
+        static let checksum: Range<Int> = 148..<156
+        static let type: Int = 156
+        static let target: Range<Int> = 157..<257
+        static let magic: Range<Int> = 257..<265
+        static let prefix: Range<Int> = 345..<500
+    }
+
+    private static let damaged = TarFilter.Refusal(reason: "the stream is no tar archive, or is damaged")
+
+    private var block: [UInt8]
+    var name: [UInt8]
+    var target: [UInt8]
+    var mode: Int
+    private(set) var size: Int
+
+    /// Nil for the block of zeros that ends a stream.
+    ///
+    /// - Parameter bytes: at least one block.
+    init?(_ bytes: [UInt8]) throws(TarFilter.Refusal) {
+        let block: [UInt8] = Array(bytes.prefix(TarHeader.blockBytes))
+        guard block.contains(where: { $0 != 0 }) else { return nil }
+        guard try TarHeader.number(block[Field.checksum]) == TarHeader.checksum(of: block) else {
+            throw TarHeader.damaged
+        }
+        func text(_ field: Range<Int>) -> [UInt8] { Array(block[field].prefix { $0 != 0 }) }
+        let prefix: [UInt8] = block[Field.magic].starts(with: "ustar\0".utf8) ? text(Field.prefix) : []
+        self.block = block
+        name = (prefix.isEmpty ? [] : prefix + "/".utf8) + text(Field.name)
+        target = text(Field.target)
+        (mode, size) = (
+            try TarHeader.number(block[Field.mode]) & 0o7777, try TarHeader.number(block[Field.size])
+        )
+    }
+
+    private var type: Unicode.Scalar { Unicode.Scalar(block[Field.type]) }
+
+    var isExtension: Bool { "LKxg".unicodeScalars.contains(type) }
+
+    /// Nil for sparse files, and for the other kinds that mesh never asks for.
+    var kind: Kind? {
+        switch type {
+        case "0", "\0", "7": .file
+        case "1": .hardLink
+        case "2": .link
+        case "3", "4": .device
+        case "5": .directory
+        case "6": .pipe
+        default: nil
+        }
+    }
+
+    static func padded(_ size: Int) -> Int { (size + blockBytes - 1) / blockBytes * blockBytes }
+
+    mutating func apply(_ overrides: Overrides) {
+        (name, target) = (overrides.name ?? name, overrides.target ?? target)
+        size = kind == .file ? overrides.size ?? size : 0
+    }
+
+    /// In GNU's format, with the extension headers for long names.
+    func encoded() -> [UInt8] {
+        var bytes: [UInt8] = []
+        for (type, text) in [(UInt8(ascii: "K"), target), (UInt8(ascii: "L"), name)] where text.count >= 100 {
+            var long: TarHeader = self
+            (long.name, long.target, long.size) = (Array("././@LongLink".utf8), [], text.count + 1)
+            long.block[Field.type] = type
+            bytes += long.encodedBlock() + text
+            bytes += [UInt8](repeating: 0, count: TarHeader.padded(long.size) - text.count)
+        }
+        return bytes + encodedBlock()
+    }
+
+    private func encodedBlock() -> [UInt8] {
+        var bytes: [UInt8] = block
+        func put(_ value: some Sequence<UInt8>, _ field: Range<Int>) {
+            bytes.replaceSubrange(
+                field, with: (Array(value) + [UInt8](repeating: 0, count: field.count)).prefix(field.count))
+        }
+        func octal(_ value: Int, digits: Int) -> [UInt8] {
+            (0..<digits).reversed().map { UInt8(ascii: "0") + UInt8(value >> (3 * $0) & 7) }
+        }
+        put(name, Field.name)
+        put(target, Field.target)
+        put("ustar  ".utf8, Field.magic)
+        put([], Field.prefix.lowerBound..<TarHeader.blockBytes)
+        put(octal(mode, digits: 7), Field.mode)
+        let binary: [UInt8] = [0x80] + (0..<11).reversed().map { UInt8(truncatingIfNeeded: size >> (8 * $0)) }
+        put(size < 1 << 33 ? octal(size, digits: 11) : binary, Field.size)
+        put(octal(TarHeader.checksum(of: bytes), digits: 6) + [0, 0x20], Field.checksum)
+        return bytes
+    }
+
+    private static func checksum(of block: [UInt8]) -> Int {
+        block.indices.reduce(0) { $0 + (Field.checksum.contains($1) ? 0x20 : Int(block[$1])) }
+    }
+
+    /// Octal digits, or GNU's binary form.
+    private static func number(_ field: ArraySlice<UInt8>) throws(TarFilter.Refusal) -> Int {
+        if field.first == 0x80, field.dropFirst().dropLast(7).allSatisfy({ $0 == 0 }) {
+            return field.suffix(7).reduce(0) { $0 << 8 | Int($1) }
+        }
+        let digits: ArraySlice<UInt8> = field.drop { $0 == 0x20 }.prefix { $0 != 0 && $0 != 0x20 }
+        guard digits.allSatisfy({ $0 >= 0x30 && $0 <= 0x37 }) else { throw damaged }
+        return digits.reduce(0) { $0 << 3 | Int($1 - 0x30) }
+    }
+}
+
+extension TarHeader.Overrides {
+    mutating func add(_ header: TarHeader, _ content: ArraySlice<UInt8>) throws(TarFilter.Refusal) {
+        switch header.type {
+        case "L": name = Array(content.prefix { $0 != 0 })
+        case "K": target = Array(content.prefix { $0 != 0 })
+        case "x": try add(records: content)
+        default: return
+        }
+    }
+
+    /// Each record is `LENGTH KEY=VALUE` and a line end.
+    private mutating func add(records: ArraySlice<UInt8>) throws(TarFilter.Refusal) {
+        var rest: ArraySlice<UInt8> = records
+        while !rest.isEmpty {
+            let digits: ArraySlice<UInt8> = rest.prefix { $0 != 0x20 }
+            guard let length = Int(String(decoding: digits, as: UTF8.self)), length > digits.count + 1,
+                length <= rest.count
+            else { throw TarHeader.damaged }
+            let record: ArraySlice<UInt8> = rest.prefix(length).dropFirst(digits.count + 1).dropLast()
+            let key: ArraySlice<UInt8> = record.prefix { $0 != UInt8(ascii: "=") }
+            let value: [UInt8] = Array(record.dropFirst(key.count + 1))
+            switch String(decoding: key, as: UTF8.self) {
+            case "path": name = value
+            case "linkpath": target = value
+            case "size":
+                size = Int(String(decoding: value, as: UTF8.self))
+                guard let size, (0..<1 << 56).contains(size) else { throw TarHeader.damaged }
+            case let other where other.hasPrefix("GNU.sparse"):
+                throw TarFilter.Refusal(reason: "the stream has a sparse file, which isn't supported")
+            default: break
+            }
+            rest = rest.dropFirst(length)
+        }
+    }
+}
