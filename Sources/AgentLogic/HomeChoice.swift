@@ -1,7 +1,8 @@
 // Chooses the home of a workload that must never run twice. Its order names one host, so that no other takes over by itself.
 //
-// A workload with volumes runs where their newest data is, whether that host answers or not. Without that data it starts only by
-// `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy is (`Succession`).
+// Workloads that share volumes get one home together. They run where their newest data is, whether that host answers or
+// not. Without that data they start only by `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy
+// is (`Succession`).
 
 import Identity
 import Placement
@@ -20,36 +21,33 @@ package struct HomeChoice {
         /// The data is on a host where the file doesn't let the workload run.
         case barredData(on: String)
         case noHost
+        /// No host suits all services that share the volumes. The host is the one that the volumes are tied to, if there is one.
+        case noCommonHost([WorkloadName], volumes: [String], host: String?)
+        case split(VolumeSplit)
     }
 
     private let view: VolumeView
 
     package init(_ view: VolumeView) { self.view = view }
 
-    /// Names the host of a spec: that of its data, the former one, or the one with the fewest workloads.
+    /// Names the host of a spec and of its group: that of their data, the former one, or the one with the fewest workloads.
     package func settle(_ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes)
         throws(Refusal)
     {
-        let name: WorkloadName = spec.workload
         if former == nil { try refuseSecond(of: spec) }
-        let running: ViewedHost? = view.hosts.first {
-            $0.isAlive && $0.hostStatus.assignments.keys.contains { $0.workload == name }
+        if homes.decided[spec.workload] == nil {
+            // In a dry run, an order that this host is about to share with the domain isn't among the current ones.
+            if let former { homes.note(former.volumes, on: former.placement.home) }
+            let group: HomeGroup = homes.group(of: spec)
+            let home: String = try home(of: group, former: former, homes)
+            for name in group.members { homes.decided[name] = home }
         }
-        let known: [String] = [former?.placement.home, running?.hostStatus.host].compactMap { $0 }
-        let fixed: String? = spec.mounts.filter(\.isFixed).compactMap(\.origin?.host).first { !$0.isEmpty }
-        let gained: String? = try homeOfNewVolumes(of: spec, former: former, homes)
-        let home: String =
-            if let found = gained ?? fixed ?? firstFit(known, for: spec) { found } else {
-                try choose(for: spec, after: former?.placement.home ?? "", chosen: homes.chosen)
-            }
-        if let fixed, home != fixed || homes.hosts(of: spec.volumes)?.contains(fixed) == false {
-            throw .fixedMount(on: fixed)
-        }
-
+        let home: String = homes.decided[spec.workload] ?? ""
         let highest: UInt64 = VolumeGroup.highestEpoch(of: spec.volumes, view.hosts.map(\.hostStatus))
         let epoch: UInt64 = former?.placement.data.epoch ?? 0
+        let keepsData: Bool = former?.volumes.contains(where: spec.volumes.contains) == true
         spec.placement.isExclusive = true
-        spec.placement.data.epoch = former?.volumes.isEmpty == false ? epoch : max(epoch, highest)
+        spec.placement.data.epoch = keepsData ? epoch : max(epoch, highest)
         spec.placement.data.leaseOrigin = former?.placement.data.leaseOrigin
         spec.placement.home = home
         spec.placement.data.homeMachine = former?.placement.data.homeMachine ?? 0
@@ -58,66 +56,107 @@ package struct HomeChoice {
         if former == nil { homes.chosen[home, default: 0] += 1 }
     }
 
+    /// Gives earlier versions, which are to replace the later ones, the homes of their own data.
+    package func settle(returning versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(Refusal)
+        -> [WorkloadSpec]
+    {
+        var specs: [WorkloadSpec] = versions.map(\.earlier)
+        var works: [PlacedList.Work] = view.list.works
+        for (index, later) in versions.map(\.later).enumerated() {
+            specs[index].inheritRoles(of: later)
+            var work = PlacedList.Work(later.workload)
+            (work.placement, work.volumes) = (later.placement, later.volumes)
+            works = works.filter { $0.workload != later.workload } + [work]
+        }
+        var homes = VolumeHomes(standing: works, applied: specs)
+        for index in specs.indices where specs[index].needsHome {
+            try settle(&specs[index], former: versions[index].later, &homes)
+        }
+        return specs
+    }
+
     /// After `mesh rm` no order tells whether a host that is cut off has gone on with a copy.
     private func refuseSecond(of spec: WorkloadSpec) throws(Refusal) {
         let all: [ViewedHost] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
             throw .runsAlone(on: other.hostStatus.host)
         }
-        guard !all.isMajorityAlive,
+        guard case let voters = all.deciding(on: [spec.workload]), !voters.isMajorityAlive,
             let holder = all.first(where: {
                 !$0.isAlive && !$0.hostStatus.details.copies(of: spec.volumes).isEmpty
             })
         else { return }
-        throw .minority(living: all.count(where: \.isAlive), of: all.count, holder: holder.hostStatus.host)
+        throw .minority(
+            living: voters.count(where: \.isAlive), of: voters.count, holder: holder.hostStatus.host)
     }
 
-    private func firstFit(_ names: [String], for spec: WorkloadSpec) -> String? {
-        names.first { view.status(of: $0).map { spec.placement.conditions.allSatisfy($0.meets) } == true }
+    private func firstFit(_ names: [String], for group: HomeGroup) -> String? {
+        names.first { view.status(of: $0).map(group.fits) == true }
     }
 
-    /// A workload goes to the data of the volumes that it gains. On another host it would begin a second volume of that name.
-    ///
-    /// - Returns: nil where those volumes leave the choice open.
-    private func homeOfNewVolumes(of spec: WorkloadSpec, former: WorkloadSpec?, _ homes: VolumeHomes)
-        throws(Refusal) -> String?
+    private func home(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomes) throws(Refusal)
+        -> String
     {
-        let added: [String] = spec.volumes.filter { former?.volumes.contains($0) != true }
-        guard !added.isEmpty else { return nil }
-        if homes.hosts(of: added) != nil {
-            guard let common = homes.hosts(of: spec.volumes), !common.isEmpty else {
-                throw .severalHomes(homes.each(of: spec.volumes))
-            }
-            let own: Set<String> = common.filter { $0 == former?.placement.home }
-            if let fit = firstFit(own.sorted() + common.sorted(), for: spec) { return fit }
-            return try choose(for: spec, after: common.min() ?? "")
+        let all: [WorkloadName] = (group.members + group.others.keys).sorted()
+        func conflict(at host: String?) -> Refusal { .noCommonHost(all, volumes: group.volumes, host: host) }
+        let home: String
+        do throws(Refusal) { home = try preferredHome(of: group, former: former, homes) } catch {
+            if all.count > 1, case .barredData(let host) = error { throw conflict(at: host) }
+            if all.count > 1, case .noHost = error { throw conflict(at: nil) }
+            throw error
         }
-        guard added.count == spec.volumes.count else { return nil }
-        if let there = try dataHome(of: spec, after: "") { return there }
-        // A later workload of this apply needs these volumes beside others.
-        var whole: WorkloadSpec = spec
-        whole.volumes = homes.group(of: spec.volumes)
-        guard whole.volumes.count > Set(spec.volumes).count else { return nil }
-        return homes.hosts(of: whole.volumes).flatMap { firstFit($0.sorted(), for: spec) }
-            ?? (try? dataHome(of: whole, after: ""))
+        if let fixed = group.fixedHosts.subtracting([home]).min() {
+            throw all.count > 1 ? conflict(at: fixed) : .fixedMount(on: fixed)
+        }
+        // Other services that have the volumes aren't part of this command, so they can't follow.
+        if !group.others.isEmpty, !group.others.values.contains(home) {
+            throw conflict(at: group.others.values.min())
+        }
+        return home
+    }
+
+    private func preferredHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomes)
+        throws(Refusal) -> String
+    {
+        let fixed: String? = group.fixedHosts.min()
+        if let common = homes.hosts(of: group.volumes) {
+            let tied: Set<String> =
+                group.currentHomes.isEmpty ? common : common.intersection(group.currentHomes)
+            let split: VolumeSplit? = homes.split(in: group)
+            guard tied.count == 1, let host = tied.first else {
+                throw split.map(Refusal.split) ?? .severalHomes(homes.each(of: group.volumes))
+            }
+            if host == fixed || firstFit([host], for: group) != nil { return host }
+            if let split { throw .split(split) }
+            // The directory of a new bind ties its volume to a host before that host reports any data.
+            if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
+            return try choose(for: group, after: host)
+        }
+        if let there = try dataHome(of: group, after: "") ?? fixed { return there }
+        let running: [String] = view.hosts.filter { host in
+            host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
+        }.map(\.hostStatus.host)
+        let before: String = former?.placement.home ?? ""
+        if let known = firstFit([before] + running, for: group) { return known }
+        return try choose(for: group, after: before, chosen: homes.chosen)
     }
 
     /// - Parameters:
-    ///   - former: where it was to run until now.
-    ///   - refused: hosts that can't have it.
+    ///   - former: the group's home until now.
+    ///   - refused: hosts that can't have the group.
     ///   - chosen: how many workloads each host is about to get.
     package func choose(
-        for spec: WorkloadSpec, after former: String = "", but refused: Set<String> = [],
+        for group: HomeGroup, after former: String = "", but refused: Set<String> = [],
         chosen: [String: Int] = [:]
     ) throws(Refusal) -> String {
-        if let there = try dataHome(of: spec, after: former) { return there }
-        return try HomeChoice.free(for: spec, view.hosts, but: refused, chosen: chosen)
+        if let there = try dataHome(of: group, after: former) { return there }
+        return try HomeChoice.free(for: group, view.hosts, but: refused, chosen: chosen)
     }
 
-    /// Where the newest data of its volumes lies; nil where there is none yet.
-    private func dataHome(of spec: WorkloadSpec, after former: String) throws(Refusal) -> String? {
-        guard !spec.volumes.isEmpty else { return nil }
-        let copies: [VolumeCopies.Copy] = view.copies(of: spec.volumes, home: former).all
+    /// The host with the newest data of the volumes; nil if there is none yet.
+    private func dataHome(of group: HomeGroup, after former: String) throws(Refusal) -> String? {
+        guard !group.volumes.isEmpty else { return nil }
+        let copies: [VolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
         // A former home that is no longer known still has the data.
         guard
             former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
@@ -126,26 +165,24 @@ package struct HomeChoice {
         if let held = newest.held { throw .newestIsCopy(held, on: newest.host) }
         let equal: [String] = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }.map(\.host)
         guard
-            let home = equal.first(where: { view.status(of: $0) == nil || firstFit([$0], for: spec) != nil })
+            let home = equal.first(where: { view.status(of: $0) == nil || firstFit([$0], for: group) != nil })
         else {
             throw .barredData(on: newest.host)
         }
         return home
     }
 
-    /// The host with the fewest workloads that may have it.
+    /// The host with the fewest workloads that may have the group.
     static func free(
-        for spec: WorkloadSpec, _ hosts: [ViewedHost], but refused: Set<String> = [],
+        for group: HomeGroup, _ hosts: [ViewedHost], but refused: Set<String> = [],
         chosen: [String: Int] = [:]
     ) throws(Refusal) -> String {
-        let living: [HostStatus] = hosts.filter(\.isAlive).map(\.hostStatus)
-        guard hosts.isMajorityAlive else {
-            throw .minority(living: living.count, of: hosts.count, holder: nil)
+        let voters: [ViewedHost] = hosts.deciding(on: group.members)
+        guard voters.isMajorityAlive else {
+            throw .minority(living: voters.count(where: \.isAlive), of: voters.count, holder: nil)
         }
-        let free: [HostStatus] = living.filter { host in
-            host.duty == .open && !refused.contains(host.host)
-                && spec.placement.conditions.allSatisfy(host.meets)
-                && (host.details.lineages != nil || spec.mounts.allSatisfy { !$0.isRedirected })
+        let free: [HostStatus] = hosts.filter(group.mayStart).map(\.hostStatus).filter {
+            !refused.contains($0.host)
         }
         func load(_ host: HostStatus) -> (Int, String) {
             (host.assignments.count + chosen[host.host, default: 0], host.host)

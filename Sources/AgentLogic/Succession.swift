@@ -34,7 +34,9 @@ package struct Succession {
         self.group = group
         let others: [ViewedHost] = view.hosts.filter { $0.hostStatus.host != group.home }
         guard !group.volumes.isEmpty else {
-            guard let free = try? HomeChoice.free(for: group.members[0].spec, others) else { return nil }
+            guard let free = try? HomeChoice.free(for: HomeGroup(group.members.map(\.spec)), others) else {
+                return nil
+            }
             home = free
             return
         }
@@ -49,7 +51,7 @@ package struct Succession {
             if let other = copies.all.first(where: { $0.standing != .off && $0.host != group.home }) {
                 throw .hasData(other)
             }
-            do { home = try HomeChoice.free(for: group.members[0].spec, others) } catch {
+            do { home = try HomeChoice.free(for: HomeGroup(group.members.map(\.spec)), others) } catch {
                 throw .noHome(error)
             }
         case .older?:

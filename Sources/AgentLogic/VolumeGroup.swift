@@ -67,6 +67,7 @@ package struct VolumeGroup {
     /// Why that host couldn't start a member, in its own words; nil where it knows of no reason.
     package func obstacle(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
+            ?? host.details.copies(of: volumes).map(\.trouble).first { !$0.isEmpty }
     }
 
     package func claims(on host: HostStatus) -> [HostStatus.Assignment] {
@@ -85,7 +86,9 @@ package struct VolumeGroup {
                 ? (isBarred ? 1 : 0, 0, 0, hostStatus.host)
                 : (isBarred ? 1 : 0, 1, hostStatus.assignments.count, hostStatus.host)
         }
-        return hosts.filter(\.isAlive).map(\.hostStatus).filter { hostStatus in
+        return hosts.filter { $0.isAlive && members.map(\.spec.workload).allSatisfy($0.mayRun) }.map(
+            \.hostStatus
+        ).filter { hostStatus in
             hostStatus.host != home && isUnderstood(by: hostStatus) && fits(hostStatus)
                 && (hostStatus.duty == .open || hostStatus.duty == .cordoned && hasCopy(hostStatus))
         }.sorted { rank($0) < rank($1) }.map(\.host)

@@ -1,21 +1,35 @@
-// The homes of volumes during one `mesh apply`: those of standing orders, and those that it has just chosen.
+// The homes of volumes during one command: those of the current orders, and those that the command has chosen.
 
+import Identity
 import Workloads
 
 package struct VolumeHomes {
-    /// A volume has several homes only where earlier releases have made a second volume of its name.
+    /// A volume has several homes only in a `VolumeSplit`.
     private var homes: [String: Set<String>] = [:]
-    /// For each volume, the volumes of the applied workloads that have it.
-    private var neighbours: [String: Set<String>] = [:]
+    private var ordered: [WorkloadName: PlacedList.Work] = [:]
+    private var applied: [WorkloadName: WorkloadSpec] = [:]
+    /// For each volume, the applied workloads that mount it.
+    private var users: [String: Set<WorkloadName>] = [:]
 
+    /// The home of each workload whose group has been placed.
+    var decided: [WorkloadName: String] = [:]
     /// How many new workloads each host has got.
     var chosen: [String: Int] = [:]
 
-    /// - Parameter applied: the volumes of each applied workload.
-    package init(standing works: [PlacedList.Work], applied: [[String]]) {
-        for work in works { note(work.volumes, on: work.home) }
-        for volumes in applied {
-            for volume in volumes { neighbours[volume, default: []].formUnion(volumes) }
+    /// - Parameter applied: the specs that are about to be ordered, without the volumes that mesh generates.
+    package init(standing works: [PlacedList.Work], applied: [WorkloadSpec]) {
+        for work in works where !work.home.isEmpty {
+            ordered[work.workload] = work
+            note(work.volumes, on: work.home)
+        }
+        update(applied)
+    }
+
+    /// Takes later forms of the applied specs, which have the same volumes.
+    package mutating func update(_ specs: [WorkloadSpec]) {
+        for spec in specs where spec.needsHome {
+            applied[spec.workload] = spec
+            for volume in spec.volumes { users[volume, default: []].insert(spec.workload) }
         }
     }
 
@@ -23,19 +37,48 @@ package struct VolumeHomes {
         for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
     }
 
-    /// The hosts that have all of these volumes that have a home; nil where none has one.
+    /// The hosts that have all of these volumes that have a home; nil if none has one.
     package func hosts(of volumes: [String]) -> Set<String>? {
-        let known = volumes.compactMap { homes[$0] }
+        let known: [Set<String>] = volumes.compactMap { homes[$0] }
         return known.first.map { known.reduce($0) { $0.intersection($1) } }
     }
 
-    /// These volumes, and all that applied workloads tie to them.
-    package func group(of volumes: [String]) -> [String] {
-        var (found, rest) = (Set(volumes), volumes)
-        while let volume = rest.popLast() {
-            rest += (neighbours[volume] ?? []).filter { found.insert($0).inserted }
+    /// The workload, and all applied ones that volumes tie to it. The halves of an existing split are separate groups.
+    package func group(of spec: WorkloadSpec) -> HomeGroup {
+        var found: [WorkloadName: WorkloadSpec] = [spec.workload: spec]
+        var rest: [WorkloadSpec] = [spec]
+        while let member = rest.popLast() {
+            for volume in member.volumes {
+                for name in users[volume] ?? [] where found[name] == nil {
+                    guard let other = applied[name], !areApart(member.workload, name, at: volume) else {
+                        continue
+                    }
+                    found[name] = other
+                    rest.append(other)
+                }
+            }
         }
-        return found.sorted()
+        var group = HomeGroup(Array(found.values))
+        let volumes: Set<String> = Set(group.volumes)
+        for work in ordered.values where !volumes.isDisjoint(with: work.volumes) {
+            if found[work.workload] != nil { group.currentHomes.insert(work.home) }
+            if applied[work.workload] == nil { group.others[work.workload] = work.home }
+        }
+        group.others[spec.workload] = nil
+        return group
+    }
+
+    private func home(of name: WorkloadName, with volume: String) -> String? {
+        ordered[name].flatMap { $0.volumes.contains(volume) ? $0.home : nil }
+    }
+
+    private func areApart(_ first: WorkloadName, _ second: WorkloadName, at volume: String) -> Bool {
+        Set([first, second].compactMap { home(of: $0, with: volume) }).count == 2
+    }
+
+    /// A volume of the group that the current orders place on several hosts.
+    func split(in group: HomeGroup) -> VolumeSplit? {
+        VolumeSplit.all(in: Array(ordered.values)).first { group.volumes.contains($0.volume) }
     }
 
     /// A home of each of these volumes that has one.

@@ -10,12 +10,19 @@ package struct ViewedHost: Sendable {
     package let isAlive: Bool
     /// See `PlacedHost.silence`.
     package let silence: UInt64?
+    /// The workloads that the host was invited to run; empty if that isn't known.
+    package let names: [IdentityPattern]
 
-    package init(hostStatus: HostStatus, isAlive: Bool, silence: UInt64? = nil) {
+    package init(hostStatus: HostStatus, isAlive: Bool, silence: UInt64? = nil, names: [IdentityPattern] = [])
+    {
         self.silence = silence
         self.hostStatus = hostStatus
         self.isAlive = isAlive
+        self.names = names
     }
+
+    /// True unless the host is known not to be invited for the workload.
+    package func mayRun(_ name: WorkloadName) -> Bool { names.isEmpty || names.contains { $0.matches(name) } }
 }
 
 package struct VolumeView {
@@ -52,7 +59,8 @@ package struct VolumeView {
                 if term.holder == lost { status.details.leases[name]?.lapsed = term }
             }
             return ViewedHost(
-                hostStatus: status, isAlive: host.isAlive && status.host != lost, silence: host.silence)
+                hostStatus: status, isAlive: host.isAlive && status.host != lost, silence: host.silence,
+                names: host.names)
         }
         if list.host == lost { list.host = others.first(where: \.isAlive)?.hostStatus.host ?? "" }
         return VolumeView(list, hosts: others, seen: seen.merging([lost: now]) { $1 }, now: now)
@@ -176,6 +184,19 @@ extension [ViewedHost] {
         let first: String? = map(\.hostStatus.host).min()
         return living.count * 2 > count
             || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
+    }
+
+    /// The hosts of which a majority has to answer before these workloads get a first home: those that may run them.
+    ///
+    /// All hosts break a tie. They also count while an operator has an earlier release, which counts all of them, since the
+    /// two kinds of majority needn't overlap.
+    package func deciding(on names: [WorkloadName]) -> [ViewedHost] {
+        let invited: [ViewedHost] = filter { names.allSatisfy($0.mayRun) }
+        let hasEarlierOperator: Bool = contains { host in
+            host.hostStatus.details.generation < HostStatus.Details.currentGeneration
+                && names.contains(where: host.hostStatus.details.mayOperate)
+        }
+        return hasEarlierOperator || invited.count(where: \.isAlive) * 2 == invited.count ? self : invited
     }
 }
 

@@ -53,3 +53,15 @@ int mesh_bound_capabilities(uint64_t kept) {
 int mesh_exchange(const char *one, const char *other) {
     return renameat2(AT_FDCWD, one, AT_FDCWD, other, RENAME_EXCHANGE);
 }
+
+int mesh_open_tree_without_links(const char *path, int is_recursive) {
+    struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_NO_SYMLINKS};
+    int place = (int)syscall(SYS_openat2, AT_FDCWD, path, &how, sizeof how);
+    if (place < 0) return -1;
+    unsigned flags = OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH | (is_recursive ? AT_RECURSIVE : 0);
+    int tree = (int)syscall(SYS_open_tree, place, "", flags);
+    int code = errno;
+    close(place);
+    errno = code;
+    return tree;
+}

@@ -20,6 +20,7 @@ extension ImageStore {
         let (path, text): (String, String) = (
             replacedFile(name), Set(digests).sorted().joined(separator: "\n")
         )
+        if isChosen { unlink(takenFile(name)) }
         // Several launches may pull the image at once.
         try KeyFiles.replace(path, Array(text.utf8), draft: "\(path).\(getpid())")
     }

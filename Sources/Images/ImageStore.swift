@@ -256,6 +256,7 @@ package struct ImageStore {
         }
         unlink(originLink(name))
         unlink(replacedFile(name))
+        unlink(takenFile(name))
     }
 
     package func isRunning(_ image: StoredImage) -> Bool {
@@ -315,7 +316,9 @@ package struct ImageStore {
             guard let image = image(at: path), let name = try? ImageName(parsing: image.name) else {
                 return nil
             }
-            if ordered.contains(where: { $0[name].map { paths.imageFile(name, pinned: $0) } == path }) {
+            if ordered.contains(where: { $0[name].map { paths.imageFile(name, pinned: $0) } == path })
+                || takenDigests(of: name).values.contains(image.digest)
+            {
                 return image
             }
             unlink(path)

@@ -56,12 +56,16 @@ package enum MeshProcess {
     }
 
     private static func runCommand(_ words: [String]) throws {
-        if words == [ReceivedCommand.subcommand] { return try ReceivedCommand.run() }
+        if words.count == 1, ReceivedCommand.subcommands.contains(words[0]) {
+            return try ReceivedCommand.run()
+        }
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
             return try HostsAdd.answerAsMember(of: words[1])
         }
         if let failure = UnknownCommand.failure(words) { throw failure }
-        var command = try Mesh.parseAsRoot()
+        var (words, command): ([String], any ParsableCommand) = (words, try Mesh.parseAsRoot())
+        // The machine on which the command was typed has resolved the names.
+        if !RemoteCommand.isReceived { (words, command) = BareNames.qualify(words, of: command) }
         if let host = try SSHHost.named() { try RemoteCommand(host: host, words: words).run(command) }
         RemoteCommand.endWithConnection()
         try command.run()

@@ -35,6 +35,11 @@ extension HostStatus {
         package var pressure: HostPressure?
         /// The ports of its gateway. Nil on hosts of earlier releases, which have none and update no images.
         package var ports: [GatewayPort]?
+        /// Tells which behaviour other hosts may rely on; 0 up to release 0.3.0.
+        package var generation: UInt64 = 0
+
+        /// Such a host counts majorities among the invited hosts, and reports whether a program reads its input.
+        package static let currentGeneration: UInt64 = 1
 
         package init() {}
 
@@ -67,6 +72,7 @@ extension HostStatus {
             static let needsRegistry: UInt64 = 128
             static let filesOf: UInt64 = 130
             static let runs: UInt64 = 132
+            static let generation: UInt64 = 134
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
             static let ports: UInt64 = 142
@@ -76,6 +82,7 @@ extension HostStatus {
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
             Key.instances, Key.lineages, Key.machine, Key.imagesOf, Key.needsRegistry, Key.filesOf, Key.runs,
+            Key.generation,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -89,6 +96,7 @@ extension HostStatus {
             if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
             fields[Key.lineages] = lineages.map { .members($0) { $0.item } }
             if machine != 0 { fields[Key.machine] = .unsigned(machine) }
+            if generation != 0 { fields[Key.generation] = .unsigned(generation) }
             if !leases.isEmpty {
                 fields[Key.leases] = .array(
                     leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
@@ -119,6 +127,7 @@ extension HostStatus {
                 lineages = try fields.members(Key.lineages, name) { try? LineageRecord($0) }
             }
             machine = fields[Key.machine]?.asUnsigned ?? 0
+            generation = fields[Key.generation]?.asUnsigned ?? 0
             volumeRecords = try fields.optionalArray(Key.volumeRecords, name).map(VolumeRecord.init)
             for item in try fields.optionalArray(Key.leases, name) {
                 let row = try CBORFields(array: item, of: "leases")

@@ -2,6 +2,7 @@
 // is from before there were roles, a host's release is, or each instance has its own.
 
 import Applications
+import HostClient
 import Images
 import Workloads
 
@@ -46,6 +47,14 @@ package enum UnnamedMount: Hashable {
         case .bind: return again
         case .declaredByImage(let target):
             return "\(again); with several instances, name a volume for \(target), or list it in scratch:"
+        }
+    }
+}
+
+extension ForecastReport {
+    package init(_ paths: MeshPaths) throws {
+        try self.init(paths) { spec in
+            spec.typed.map { UnnamedMount.all(of: $0, spec, paths).map(\.wording) } ?? []
         }
     }
 }

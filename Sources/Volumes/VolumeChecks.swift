@@ -9,7 +9,7 @@ import Workloads
 package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
-        return volumesAside(hostStatuses, paths) + held(paths)
+        return volumesAside(hostStatuses, paths) + held(paths) + homes(paths)
             + MovedBinds.lines(of: nil, paths).map { .note("volumes", $0, fix: "") } + protections(paths)
     }
 
@@ -28,6 +28,22 @@ package enum VolumeChecks {
                 + takeover(group, paths)
                 + (group.backups.isEmpty ? [] : [backups(group, recordAtHome, paths)])
         }
+    }
+
+    /// Volumes with several homes, and protected volumes without one, which a rollback of release 0.3.0 could leave.
+    private static func homes(_ paths: MeshPaths) -> [Finding] {
+        let works: [PlacedList.Work] = (try? DomainHosts.ofVolumes(paths)?.placed().works) ?? []
+        let homeless: [PlacedList.Work] = works.filter {
+            $0.home.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
+                && ($0.placement.isExclusive || $0.placement.data.isProtected)
+        }
+        return VolumeSplit.all(in: works).map { .bad("volumes", $0.error.what, fix: $0.error.fix) }
+            + homeless.map {
+                .bad(
+                    "volumes",
+                    "\($0.workload) has no home, so \($0.volumes.joined(separator: ", ")) is neither copied nor backed up",
+                    fix: "apply its file again")
+            }
     }
 
     private static func held(_ paths: MeshPaths) -> [Finding] {
@@ -75,10 +91,12 @@ package enum VolumeChecks {
         }
         let ages: [String] = held.map {
             "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which doesn't answer"), \($0.record.age) old"
+                + ($0.record.trouble.isEmpty ? "" : ", and unusable")
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
         if !trouble.isEmpty { return .bad("copies", text, fix: trouble) }
-        let usable: [VolumeRecord] = held.filter(\.host.isAlive).map(\.record)
+        let usable: [VolumeRecord] = held.filter { $0.host.isAlive && $0.record.trouble.isEmpty }.map(
+            \.record)
         // Five rounds. A service with a long pause runs ten times as long between two.
         let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
         let oldest: Int = WallClock.now() - 5 * Int(max(60, pause * 11))

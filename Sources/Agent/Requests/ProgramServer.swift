@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Primitives
 import SystemIO
 import Workloads
@@ -16,6 +17,9 @@ final class ProgramServer {
     private var outputs: [(descriptor: Int32, frame: ProgramFrame)] = []
     /// An empty chunk ends the input.
     private var waiting: [ArraySlice<UInt8>] = []
+    /// Set until the program reads an input that is only offered.
+    private var watch: ReadWatch?
+    private var written: Int = 0
 
     init(_ query: HostQuery, _ server: QueryServer) throws {
         guard let workload = query.name, let instance = query.details["instance"].text,
@@ -58,6 +62,14 @@ final class ProgramServer {
             variables = [Array("\(OrderedRun.orderVariable)=\(orderFile.descriptor)".utf8)]
         } else {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
+            // On this host the image's name may lead to another version than the ordered one.
+            let spec: WorkloadSpec? = StoredOrders.specs(in: server.paths).first {
+                $0.key.description == instance
+            }?.value
+            variables += (spec?.environment ?? []).filter { $0.hasPrefix(MeshPaths.orderedImageName + "=") }
+                .map {
+                    Array($0.utf8)
+                }
         }
         words += [Array(instance.utf8), Array("--".utf8)] + order.words
         var streams = [Int32](repeating: terminal?.programs ?? -1, count: 3)
@@ -68,6 +80,7 @@ final class ProgramServer {
             let pipes = try (0..<3).map { _ in try ProgramStreams.pipe(owner: geteuid()) }
             streams = [pipes[0].0, pipes[1].1, pipes[2].1]
             input = pipes[0].1
+            if query.details["offered"].bool == true { watch = ReadWatch(input) }
             outputs = [(pipes[1].0, .output), (pipes[2].0, .error)]
             for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
         }
@@ -106,6 +119,7 @@ final class ProgramServer {
         }
         let status = ChildProcess.wait(for: process)
         for index in outputs.indices { while try pass(index) {} }
+        try reportRead()
         try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Input that is still on its way would reset the connection before the end is read.
         server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
@@ -117,12 +131,19 @@ final class ProgramServer {
     private func step(_ ending: Int32) throws -> Bool {
         var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map(
             Poll.Source.input)
-        polled.append(Poll.Source.output(waiting.isEmpty ? -1 : input))
+        polled.append(Poll.Source.output(waiting.isEmpty && (watch == nil || written == 0) ? -1 : input))
         Poll.wait(for: &polled, milliseconds: 1_000)
         if polled[1].isReady { try take(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
         try feed()
+        try reportRead()
         for index in outputs.indices where polled[2 + index].isReady { try pass(index) }
         return polled[0].isReady
+    }
+
+    private func reportRead() throws {
+        guard watch?.noticesRead(of: written) == true else { return }
+        watch = nil
+        try server.send([ProgramFrame.read.rawValue])
     }
 
     private func take(_ message: [UInt8]) throws {
@@ -152,6 +173,7 @@ final class ProgramServer {
                 waiting = []
                 return
             }
+            written += count
             waiting[0] = bytes.dropFirst(count)
             guard waiting[0].isEmpty else { return }
             waiting.removeFirst()

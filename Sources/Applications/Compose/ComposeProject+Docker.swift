@@ -12,11 +12,18 @@ extension ComposeProject {
     package var dockerName: String { ComposeProject.normalized(name) }
 
     /// The named volumes, except those that `driver_opts` puts in a host's directory or in memory.
-    package var namedVolumes: [NamedVolume] {
+    package var namedVolumes: [NamedVolume] { volumes(withOptions: false) }
+
+    /// The volumes that `driver_opts` puts in a host's directory or in memory.
+    package var redirectedVolumes: [NamedVolume] { volumes(withOptions: true) }
+
+    private func volumes(withOptions: Bool) -> [NamedVolume] {
         (root["volumes"]?.entries ?? []).compactMap { entry in
             let options = entry.value["driver_opts"]
             let external = entry.value["external"]
-            guard (options?["type"]?.text ?? options?["o"]?.text ?? "").isEmpty else { return nil }
+            guard (options?["type"]?.text ?? options?["o"]?.text ?? "").isEmpty != withOptions else {
+                return nil
+            }
             let isExternal = external?["name"] != nil || (try? external?.flag("external")) == true
             let given = entry.value["name"]?.text ?? external?["name"]?.text
             return NamedVolume(

@@ -44,10 +44,12 @@ package struct MountRoles {
         package var kind: (String) -> FileKind = { _ in .directory }
         /// Why a directory's files can't travel; nil where they can.
         package var obstacleToTravel: (String) -> String? = { _ in nil }
-        /// Follows the links in a path.
-        package var resolve: (String) -> String = { $0 }
+        /// Knows the links of the host. It has the writable binds of the current orders, and gets those of the services.
+        package var binds = WritableBinds()
 
         package init() {}
+
+        fileprivate func resolve(_ path: String) -> String { binds.resolved(path) }
     }
 
     /// The mounts of each service, in the order of the services.
@@ -65,6 +67,8 @@ package struct MountRoles {
         self.services = services
         self.surroundings = surroundings
         mounts = services.map(MountRoles.mounts)
+        for service in services { surroundings.binds.add(service.configuration, service.spec) }
+        for case let path? in mounts.joined().map(\.path) { try surroundings.binds.refuseEscape(of: path) }
         let marks: [Mark] = try marks()
         for (index, service) in services.enumerated() {
             for (number, mount) in mounts[index].enumerated() {
@@ -74,6 +78,20 @@ package struct MountRoles {
         try nameBinds(marks)
         nameImageVolumes()
         findProjectDirectories()
+        confineNestedBinds()
+    }
+
+    /// A workload may make a link after the apply. The launcher confines data to its volume, and other binds by their `subpath`.
+    private mutating func confineNestedBinds() {
+        for index in mounts.indices {
+            for (number, mount) in mounts[index].enumerated()
+            where !mount.isRedirected && mount.role != .project {
+                guard let path = mount.path, let passage = surroundings.binds.passage(of: path),
+                    path.hasSuffix(passage.subpath)
+                else { continue }
+                mounts[index][number].subpath = passage.subpath
+            }
+        }
     }
 
     /// Read-only directories of the project travel, unless something writes into them.
@@ -257,6 +275,11 @@ package struct MountRoles {
         let path: String
     }
 
+    /// The name of the volume that a new bind of a project gets.
+    package static func volumeName(ofBind path: String, in directory: String) -> String {
+        volumeName(ofKey: key(of: path, in: directory))
+    }
+
     /// A path as every checkout of the project spells it.
     private static func key(of path: String, in directory: String) -> String {
         directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
@@ -309,8 +332,7 @@ package struct MountRoles {
         var roots: [Root] = []
         for (service, own) in zip(services, mounts) {
             for case let path? in own.filter({ $0.role == .data }).map(\.path) {
-                let name: String = MountRoles.volumeName(
-                    ofKey: MountRoles.key(of: path, in: service.spec.directory))
+                let name: String = MountRoles.volumeName(ofBind: path, in: service.spec.directory)
                 roots.append(standingRoot(of: path, in: service) ?? Root(volume: name, path: path))
             }
         }

@@ -6,6 +6,9 @@
 /// O_PATH, which glibc's module map leaves out: a descriptor of a place, by which nothing can be read.
 enum { MESH_PLACE_ONLY = 010000000 };
 
+/// As mesh_open_tree, for a path that must not contain any link. -1 with errno, which is ELOOP for a link.
+int mesh_open_tree_without_links(const char *path, int is_recursive);
+
 /// Opens `path` as a process would whose root is `root`: links lead nowhere else. Close-on-exec; -1 with errno.
 int mesh_open_inside(int root, const char *path, int flags);
 

@@ -46,7 +46,7 @@ package struct AppliedCompose {
         }
         networks = try SharedNetworks(plan, in: directories)
         for workload in networks.workloads {
-            missing += AppliedCompose.missingFiles(of: workload, directories)
+            missing += AppliedCompose.missingFiles(of: workload, in: source, directories)
             workloads.append(
                 try AppliedWorkload(
                     workload, called: "the service \(workload.service)", source: directory.files[0],
@@ -62,11 +62,14 @@ package struct AppliedCompose {
     }
 
     /// A device is never made, and in a domain it may be another host's.
-    private static func missingFiles(of workload: ComposeWorkload, _ paths: MeshPaths) -> [ComposeFinding] {
+    private static func missingFiles(of workload: ComposeWorkload, in file: String, _ paths: MeshPaths)
+        -> [ComposeFinding]
+    {
         workload.hostPaths.compactMap { place in
             let isDevice = Device.isHardware(place.path)
             guard FileStatus(place.path) == nil, isDevice || !place.isMade,
-                !isDevice || DomainHosts.running(paths) == nil, !isInDomain(place.path, of: workload, paths)
+                !isDevice || DomainHosts.running(paths) == nil,
+                !isInDomain(place.path, of: workload, in: file, paths)
             else { return nil }
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
@@ -77,7 +80,9 @@ package struct AppliedCompose {
     }
 
     /// Whether the domain has that file as data already, so that this checkout needs none.
-    private static func isInDomain(_ path: String, of workload: ComposeWorkload, _ paths: MeshPaths) -> Bool {
+    private static func isInDomain(
+        _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
+    ) -> Bool {
         let standing = StoredOrders.order(
             PlacementOrder.key(of: workload.configuration.workload), .domain, in: paths)?.spec
         let targets: [String] = workload.configuration.images.flatMap(\.volumes).filter {
@@ -85,7 +90,9 @@ package struct AppliedCompose {
         }.map(\.target)
         return standing?.mounts.contains {
             $0.isRedirected && targets.contains($0.target)
-                && $0.path?.split(separator: "/").last == path.split(separator: "/").last
+                && $0.path.map {
+                    standing?.isSameBind($0, as: path, in: FilePath.directory(of: file)) == true
+                } == true
         } == true
     }
 
@@ -96,8 +103,11 @@ package struct AppliedCompose {
     package var refusals: [ComposeFinding] { plan.findings.filter(\.isRefusal) + missing }
 
     /// Throws all refusals at once.
-    package func refuse() throws(ConfigurationFailure) {
-        let problems = refusals.compactMap { finding -> ConfigurationProblem? in
+    ///
+    /// - Parameter isForOtherHost: whether paths that are missing here may exist on the host that runs the project.
+    package func refuse(isForOtherHost: Bool = false) throws(ConfigurationFailure) {
+        let problems = (isForOtherHost ? plan.findings : refusals).compactMap {
+            finding -> ConfigurationProblem? in
             guard case .refused(let what, let fix) = finding.fate else { return nil }
             return ConfigurationProblem(
                 file: finding.file, line: finding.line,

@@ -22,6 +22,7 @@ package enum AppliedImages {
             let updated = try updatedSpec(of: workloads[index], in: paths, isFresh: isFresh)
             let standing: WorkloadSpec? = StoredOrders.spec(of: configuration.workload, in: paths)
             var (digests, origins): (ImageDigests, [String: ImageOrigin]) = (ImageDigests(), [:])
+            var isPinned: Bool = configuration.placement.update.isSet
             for settings in configuration.images {
                 let name = try ImageArgument.name(settings.name)
                 var health: HealthCheck?
@@ -29,6 +30,12 @@ package enum AppliedImages {
                 if let updated, let digest = updated.images[name] {
                     digests[name] = digest
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
+                } else if let taken = store.takenImage(name, for: configuration.workload),
+                    taken.digest != store.image(name)?.digest,
+                    [nil, taken.digest].contains(store.standingDigest(of: name, in: configuration.workload))
+                {
+                    (digests[name], origins[name.full]) = store.order(of: taken, named: name, after: standing)
+                    (health, isPinned) = (taken.healthCheck, true)
                 } else if !pulls, let digest = store.standingDigest(of: name, in: configuration.workload) {
                     digests[name] = digest
                     health = store.healthCheck(ofImage: digest, named: name)
@@ -53,7 +60,7 @@ package enum AppliedImages {
             }
             workloads[index].spec.images = digests
             workloads[index].spec.imageOrigins = origins
-            if configuration.placement.update.isSet { workloads[index].spec.orderImages() }
+            if isPinned { workloads[index].spec.orderImages() }
         }
     }
 

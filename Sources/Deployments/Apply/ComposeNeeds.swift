@@ -81,7 +81,9 @@ package struct ComposeNeeds {
             where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
                 && seen.insert(name).inserted
             {
-                guard let digest = store.standingDigest(of: name, in: workload.spec.workload) else {
+                guard let digest = store.standingDigest(of: name, in: workload.spec.workload),
+                    digest != store.takenImage(name, for: workload.spec.workload)?.digest
+                else {
                     continue
                 }
                 do throws(CommandError) { try store.follow(digest, as: name) } catch {
@@ -129,8 +131,11 @@ package struct ComposeNeeds {
         try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
         let draft = "\(location).\(getpid())"
         try FileContent.write(content, to: draft)
-        guard Durable.sync(draft) else { throw DiskSpace.failure(location) }
-        chmod(draft, mode_t(file.mode))
+        // The file is opened first, since its final owner and mode may close it to this user.
+        let descriptor: Int32 = open(draft, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw DiskSpace.failure(location) }
+        defer { close(descriptor) }
+        fchmod(descriptor, mode_t(file.mode))
         if let owner = file.owner, owner != "0:0", let launcher = ProgramSearch.own("mesh-launch") {
             let run = try ToolRun.run([launcher, "--inside-ids", "chown", owner, draft])
             guard run.hasSucceeded else {
@@ -140,7 +145,7 @@ package struct ComposeNeeds {
                     fix: "take uid and gid out, or have subordinate ids set aside (usermod --add-subuids)")
             }
         }
-        guard Durable.rename(draft, to: location) else {
+        guard fsync(descriptor) == 0, Durable.rename(draft, to: location) else {
             throw CommandError(
                 "\(location) can't be written: \(errorText(errno))", fix: "check its directory")
         }

@@ -94,15 +94,9 @@ package struct Deployment {
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
         let works: [PlacedList.Work] = try hosts[.domain]?.placed().works ?? []
         claimTime = works.flatMap(\.placement.claims.values).reduce(claimTime) { max($0, $1 &+ 1) }
-        var homes = VolumeHomes(standing: works, applied: workloads.map(\.dataVolumes))
-        if let domain = hosts[.domain],
-            workloads.contains(where: { operated.contains($0.spec.workload) && !$0.spec.mounts.isEmpty })
-        {
-            var origins = try BindOrigins(domain, shared: shared, isDryRun: isDryRun)
-            try origins.refuse(absorbed: mounts.absorbed)
-            origins.settle(&workloads, &homes)
-            notes += origins.notes
-        }
+        var homes: VolumeHomes = try findHomes(
+            of: &workloads, operated: operated, works: works, shared: shared, mounts: mounts,
+            isDryRun: isDryRun)
         var keys = BackupKeyChoice(applied: workloads.map(\.spec), directories.paths)
         var projectDirectories = ProjectDirectories(directories.paths, isDryRun: isDryRun)
         var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), directories.paths)
@@ -131,6 +125,30 @@ package struct Deployment {
         newDirectories = projectDirectories.new
         notes += projectDirectories.notes + addresses.notes
         try findFormerWriters(among: departed)
+    }
+
+    /// Finds the hosts that the data is tied to, by the current orders and by the origins of binds.
+    private mutating func findHomes(
+        of workloads: inout [AppliedWorkload], operated: Set<WorkloadName>, works: [PlacedList.Work],
+        shared: [WorkloadName: PlacementOrder.Subject], mounts: AppliedMounts, isDryRun: Bool
+    ) throws -> VolumeHomes {
+        func specs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
+            workloads.filter { operated.contains($0.spec.workload) }.map(\.specWithDataVolumes)
+        }
+        let applied: [WorkloadSpec] = specs(of: workloads)
+        var homes = VolumeHomes(standing: works, applied: applied)
+        if let domain = hosts[.domain], applied.contains(where: { !$0.mounts.isEmpty }) {
+            var origins = try BindOrigins(domain, shared: shared, isDryRun: isDryRun)
+            try origins.refuse(absorbed: mounts.absorbed)
+            origins.settle(&workloads, &homes)
+            notes += origins.notes
+            homes.update(specs(of: workloads))
+        }
+        for split in VolumeSplit.all(in: works)
+        where applied.contains(where: { $0.volumes.contains(split.volume) }) {
+            notes.append("warning: \(split.error)")
+        }
+        return homes
     }
 
     private mutating func noteSource(
@@ -276,8 +294,8 @@ package struct Deployment {
                 $0.claim.standing == .ready
             })
         else { return nil }
-        var old = former
-        old.continueHome(of: step.spec)
+        // A version that can't return to its data is no fallback.
+        guard var old = try? ExclusiveHome.returning([(former, step.spec)], hosts).first else { return nil }
         // The name leads to the new image. A domain's orders pin theirs in any case.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let store = ImageStore(paths: hosts.runner.paths)
@@ -422,52 +440,36 @@ package struct Deployment {
         return true
     }
 
-    /// A workload that must never run twice is only one host's to take: where that one can't, the next is named.
+    /// A workload that must never run twice is only one host's to take. If that host refuses, its group gets the next one.
     private func wait(for step: Step, _ hosts: DomainHosts) throws -> DomainHosts.Outcome {
-        var spec = step.spec
         var refused: Set<String> = []
         let isChange =
             step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
-        let version = step.isSame && step.scope == .domain ? nil : spec.version(turn: step.turn)
+        let version = step.isSame && step.scope == .domain ? nil : step.spec.version(turn: step.turn)
+        let movable: [WorkloadName] = steps.filter { $0.change == .new && !$0.hasOrigin }.map(\.name)
         while true {
             let outcome = try hosts.waitUntilPlaced(step.name, version: version, isChange: isChange)
-            let home = spec.placement.home
-            guard case .failed = outcome, step.change == .new, !home.isEmpty,
+            guard case .failed = outcome, step.change == .new, !step.spec.placement.home.isEmpty,
+                let group = try hosts.groups(where: { _ in true }).first(where: {
+                    $0.workloads.contains(step.name.description)
+                }),
+                group.members.allSatisfy({ movable.contains($0.spec.workload) }),
                 try hosts.view().answers(to: step.name).contains(where: {
-                    $0.host == home && $0.verdict == .refuses
+                    $0.host == group.home && $0.verdict == .refuses
                 })
             else { return outcome }
-            refused.insert(home)
-            guard !step.hasOrigin,
-                let next = try? HomeChoice(hosts.volumeView()).choose(for: spec, but: refused),
+            refused.insert(group.home)
+            let choice = HomeChoice(try hosts.volumeView())
+            guard let next = try? choice.choose(for: HomeGroup(group.members.map(\.spec)), but: refused),
                 !refused.contains(next)
             else { return outcome }
-            spec.setHome(to: next, among: try hosts.all())
-            BindOrigins.complete(&spec, after: home)
-            try hosts.send(.run(spec, isStopped: false, turn: step.turn))
+            for member in group.members {
+                var spec: WorkloadSpec = member.spec
+                spec.setHome(to: next, among: try hosts.all())
+                BindOrigins.complete(&spec, after: group.home)
+                try hosts.send(.run(spec, isStopped: false, turn: member.turn))
+            }
         }
-    }
-}
-
-extension Need {
-    /// Sorts each item after its dependencies, and otherwise keeps the order. So no host hears of a change before that of its
-    /// needs.
-    package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
-        var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
-        var sorted: [Item] = []
-        for first in items {
-            // The way from `first`, with the needs of each that are still to be followed.
-            var way: [(item: Item, rest: [Need])] = []
-            var next: WorkloadName? = spec(first).workload
-            repeat {
-                if let name = next, let item = left.removeValue(forKey: name) {
-                    way.append((item, spec(item).needs.reversed()))
-                }
-                next = way.isEmpty ? nil : way[way.count - 1].rest.popLast()?.workload
-                if next == nil, let done = way.popLast() { sorted.append(done.item) }
-            } while !way.isEmpty
-        }
-        return sorted
     }
 }
 

@@ -12,7 +12,12 @@ package struct ComposeContainer {
     }
 
     package let id: String
+    package let name: String
     package let service: String
+    /// Whether `docker compose run` has made it.
+    package let isOneOff: Bool
+    /// The compose files that it was made from.
+    package let files: [String]
     package let image: String
     package let isRunning: Bool
     /// Differs after each start.
@@ -23,7 +28,13 @@ package struct ComposeContainer {
 
     private init(_ json: JSON) {
         id = json["Id"].text ?? ""
-        service = json["Config"]["Labels"][DockerVolumes.composeLabel + "service"].text ?? ""
+        name = String((json["Name"].text ?? "").drop { $0 == "/" })
+        func label(_ key: String) -> String {
+            json["Config"]["Labels"][DockerVolumes.composeLabel + key].text ?? ""
+        }
+        service = label("service")
+        isOneOff = label("oneoff").lowercased() == "true"
+        files = label("project.config_files").split(separator: ",").map(String.init)
         image = json["Image"].text ?? ""
         isRunning = json["State"]["Running"].bool == true
         run = "\(id) \(json["State"]["StartedAt"].text ?? "")"

@@ -64,8 +64,8 @@ package struct DockerClient {
         try run(words, through: ToolRun.Pipe(STDOUT_FILENO) { DockerClient.pass($0, to: descriptor) })
     }
 
-    /// Gives mesh one of docker's images.
-    package func saveImage(_ id: String, as name: ImageName, in store: ImageStore) throws {
+    /// Gives mesh one of docker's images. A name that leads to an image already isn't moved.
+    package func saveImage(_ id: String, as name: ImageName, in store: ImageStore) throws -> StoredImage {
         try store.paths.makeImageDirectories()
         let path = "\(store.paths.comingImagesDirectory)/\(getpid()).docker"
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
@@ -77,7 +77,7 @@ package struct DockerClient {
         try write(["save", id], to: file)
         let saved = try SavedImages(path, store)
         defer { saved.close() }
-        _ = try store.bring(saved.images[0].source, as: name)
+        return try store.bring(saved.images[0].source, as: name, takesName: store.image(name) == nil)
     }
 
     package enum Source {

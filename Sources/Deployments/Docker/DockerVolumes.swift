@@ -34,6 +34,11 @@ package struct DockerVolumes {
         try docker.run(["volume", "ls", "--quiet"] + (label.map { ["--filter", "label=\($0)"] } ?? []))
     }
 
+    /// The named volumes that docker compose has made for the project.
+    package func volumesOfProject() throws(CommandError) -> [String] {
+        try volumes(labelled: "\(DockerVolumes.composeLabel)project=\(project)")
+    }
+
     private func containers(_ filters: String...) throws(CommandError) -> [String] {
         try docker.run(["ps", "--all", "--format", "{{.Names}}"] + filters.flatMap { ["--filter", $0] })
     }

@@ -28,6 +28,7 @@ package struct AppliedMounts {
         guard !namespaces.isEmpty else { return }
         let hosts: [HostStatus] = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
         var surroundings = MountRoles.Surroundings(hosts, paths)
+        for workload in workloads { surroundings.binds.add(workload.configuration, workload.spec) }
         for namespace in namespaces.sorted() {
             let indices: [Int] = workloads.indices.filter {
                 workloads[$0].spec.workload.namespace == namespace
@@ -45,6 +46,29 @@ package struct AppliedMounts {
             }
             reasons.merge(roles.reasons) { first, _ in first }
             for (volume, path) in roles.absorbed { absorbed["\(namespace)/\(volume)"] = path }
+        }
+    }
+
+    /// Refuses links out of writable binds. Secrets, files of variables and build contexts reach workloads as mounts do.
+    package static func refuseEscapes(
+        of workloads: [AppliedWorkload], _ compose: AppliedCompose?, _ directories: MeshPaths
+    ) throws(CommandError) {
+        let binds: WritableBinds = MountRoles.Surroundings([], directories).binds
+        for workload in workloads { binds.add(workload.configuration, workload.spec) }
+        var paths: [String] = (compose?.inputs.files.sorted() ?? []) + workloads.flatMap(\.readFiles)
+        for workload in workloads {
+            for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
+                paths.append(MountRoles.whole(path, in: workload.spec.directory))
+            }
+        }
+        for case let build? in workloads.compactMap(\.compose).flatMap(\.services).map(\.build) {
+            paths += [build.context, build.dockerfile ?? ""] + build.directories.values
+            for case .copy(let path) in build.secrets.values { paths.append(path) }
+        }
+        for path in paths where path.hasPrefix("/") {
+            do throws(ConfigurationError) { try binds.refuseEscape(of: path) } catch {
+                throw CommandError("\(error.what); nothing was changed", fix: error.fix, exitCode: 2)
+            }
         }
     }
 

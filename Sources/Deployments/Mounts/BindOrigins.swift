@@ -125,7 +125,7 @@ struct BindOrigins {
             }
             return origin
         }
-        let group: [String] = homes.group(of: workload.dataVolumes)
+        let group: HomeGroup = homes.group(of: workload.specWithDataVolumes)
         var host: String? = runningHost(of: mount, in: spec)
         if host == nil { host = newHost(of: mount, in: spec, group, homes) }
         guard let host else {
@@ -141,8 +141,8 @@ struct BindOrigins {
             return origin
         }
         origin?.host = host
-        let free: Bool = homes.hosts(of: group) == nil && !isStored(group)
-        homes.note(mount.isRedirected ? [volume] : free ? group : [], on: host)
+        let free: Bool = homes.hosts(of: group.volumes) == nil && !isStored(group.volumes)
+        homes.note(mount.isRedirected ? [volume] : free ? group.volumes : [], on: host)
         return origin
     }
 
@@ -174,7 +174,9 @@ struct BindOrigins {
         switch (mount.source, image.volumes.first { $0.target == mount.target }?.source) {
         case (.image, nil), (.named, .named?): break
         case (.path(let path), .path(let before)?):
-            guard path.split(separator: "/").last == before.split(separator: "/").last else { return nil }
+            guard former.isSameBind(before, as: path, in: FilePath.directory(of: spec.source)) else {
+                return nil
+            }
         default: return nil
         }
         guard former.placement.home.isEmpty else { return former.placement.home }
@@ -191,18 +193,19 @@ struct BindOrigins {
 
     /// The applying host, unless the file names others, another host alone has the path, or an empty one follows other data.
     private mutating func newHost(
-        of mount: Mount, in spec: WorkloadSpec, _ group: [String], _ homes: VolumeHomes
+        of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomes
     ) -> String? {
         guard let path = mount.origin?.path, !path.isEmpty, let status = view.status(of: here),
             spec.placement.conditions.allSatisfy(status.meets)
         else { return nil }
         guard !hasContent(mount, of: spec) else { return here }
-        let fixed: Set<String>? = homes.hosts(of: group)
+        guard group.fits(status) else { return nil }
+        let fixed: Set<String>? = homes.hosts(of: group.volumes)
         if FileStatus(path) == nil, !path.isWithin(path: spec.directory) {
             guard let owners = missing?.hosts(with: path) else { return nil }
             guard owners.isEmpty else { return owners.first { fixed?.contains($0) == true } ?? owners[0] }
         }
-        guard fixed?.contains(here) ?? !isStored(group), status.duty == .open || fixed != nil else {
+        guard fixed?.contains(here) ?? !isStored(group.volumes), status.duty == .open || fixed != nil else {
             return nil
         }
         guard FileStatus(path) == nil else { return here }

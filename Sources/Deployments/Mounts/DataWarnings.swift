@@ -1,4 +1,5 @@
-// The warnings of `mesh plan` and `mesh apply` about volumes that are about to begin empty, and binds too large for a snapshot.
+// The warnings of `mesh plan` and `mesh apply` about volumes that lose their protection or start empty, and binds too large for a
+// snapshot.
 
 import AgentLogic
 import Applications
@@ -21,7 +22,10 @@ package struct DataWarnings {
     private var stored: Set<String> = []
     private var standing: [WorkloadName: WorkloadSpec] = [:]
 
+    private let losses: [String]
+
     package init(_ workloads: [AppliedWorkload], _ paths: MeshPaths) {
+        losses = ProtectionLoss.warnings(for: workloads.map(\.specWithDataVolumes), paths)
         self.workloads = workloads.filter { !$0.dataVolumes.isEmpty }
         self.paths = paths
         guard !self.workloads.isEmpty else { return }
@@ -47,7 +51,7 @@ package struct DataWarnings {
             }
     }
 
-    package var lines: [String] { Set(workloads.flatMap(renamedVolumes)).sorted() + largeBinds }
+    package var lines: [String] { losses + Set(workloads.flatMap(renamedVolumes)).sorted() + largeBinds }
 
     /// A new name of a volume, or of its project's directory, means a new volume.
     private func renamedVolumes(of workload: AppliedWorkload) -> [String] {

@@ -1,6 +1,7 @@
 // Derives a spec's placement and host requirements from its config.
 
 import Applications
+import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -107,10 +108,13 @@ package enum AppliedPlacement {
                 }
                 let name = GeneratedVolume.name(ofFile: whole)
                 // A path that the program may write is used in place.
-                guard volume.isReadOnly, stated == nil, let file = file(whole, as: name, &room) else {
+                guard volume.isReadOnly, stated == nil || stated?.role == .carried,
+                    let file = file(whole, as: name, &room, if: { mayCarry($0, for: stated, paths) })
+                else {
                     spec.paths.append(stated?.path ?? whole)
                     continue
                 }
+                spec.mounts.removeAll { $0 == stated }
                 volumes[index].source = .named(name)
                 spec.files.append(file)
             }
@@ -130,10 +134,24 @@ package enum AppliedPlacement {
         return found.isEmpty ? nil : found
     }
 
-    private static func file(_ path: String, as name: String, _ room: inout Int) -> CarriedFile? {
+    /// Judges the file that was opened, since a workload may change a link between a test of its path and the read.
+    private static func mayCarry(_ real: String, for mount: Mount?, _ paths: MeshPaths) -> Bool {
+        ![paths.state, paths.runtime, paths.domain].contains { real.isWithin(path: FilePath.resolved($0)) }
+            && mount?.confinement.map { real.isWithin(path: FilePath.resolved($0)) } != false
+    }
+
+    /// - Parameter isAllowed: gets the path of the open file, without links.
+    private static func file(
+        _ path: String, as name: String, _ room: inout Int, if isAllowed: (String) -> Bool = { _ in true }
+    ) -> CarriedFile? {
+        // Opening a device or a pipe for reading could have an effect, or block.
+        let handle: Int32 = open(path, Int32(MESH_PLACE_ONLY) | O_CLOEXEC)
+        guard handle >= 0 else { return nil }
+        defer { close(handle) }
+        let opened: String = "/proc/self/fd/\(handle)"
         var status = stat()
-        guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size <= room,
-            let content = try? FileContent.read(path, atMost: room)
+        guard fstat(handle, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size <= room,
+            isAllowed(FilePath.resolved(opened)), let content = try? FileContent.read(opened, atMost: room)
         else { return nil }
         room -= content.count
         return CarriedFile(

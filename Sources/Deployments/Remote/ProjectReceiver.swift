@@ -4,7 +4,7 @@
 //
 //   All files arrive beside the place first, so a broken connection changes nothing, and a command that only looks reads them
 //   there. A writable bind gets its files once, when it is new. Any other file is replaced or deleted only while it has a content
-//   that was sent, which the list `sent` tells.
+//   that was sent, which the list `sent` tells. A mount that isn't sent this time keeps its files.
 
 import AgentLogic
 import Applications
@@ -99,8 +99,11 @@ package final class ProjectReceiver {
     ///
     /// - Returns: a line for each writable bind.
     package func enter(_ paths: MeshPaths) throws -> [String] {
-        let new: [String] = project.binds.filter { isNew($0, paths) }
-        if isLasting { try install(seeding: new) }
+        let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
+            $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
+        }
+        let new: [String] = project.binds.filter { isNew($0, among: specs, paths) }
+        if isLasting { try install(seeding: new, sparing: project.unsent + unsentMounts(of: specs)) }
         let directory = "\(currentTop)/\(project.directory)"
         guard chdir(directory) == 0 else { throw WriteFailure.unwritable(directory) }
         func moved(_ text: String) -> String {
@@ -131,17 +134,32 @@ package final class ProjectReceiver {
     }
 
     /// A project that was applied from another directory has its data already, whatever this place lacks.
-    private func isNew(_ bind: String, _ paths: MeshPaths) -> Bool {
-        let last: Substring = bind.split(separator: "/").last ?? ""
-        let standing: [Mount] = StoredOrders.specs(in: paths).values.filter {
-            $0.workload.namespace == project.namespace
-        }
-        .flatMap(\.mounts)
-        return FileStatus("\(top)/\(bind)", followsLink: false) == nil
-            && !standing.contains { !$0.isReadOnly && $0.path?.split(separator: "/").last == last }
-            && !ManagedVolume.all(in: paths).contains {
-                $0.title.hasPrefix("\(project.namespace)/bind-\(last)-")
+    private func isNew(_ bind: String, among specs: [WorkloadSpec], _ paths: MeshPaths) -> Bool {
+        let (path, directory): (String, String) = ("\(top)/\(bind)", "\(top)/\(project.directory)")
+        let enclosing: [String] = path.split(separator: "/").map { String(path[..<$0.endIndex]) }
+            .filter { $0.hasPrefix(top + "/") }
+        let isMounted: Bool = specs.contains { spec in
+            spec.mounts.filter { !$0.isReadOnly }.compactMap(\.path).contains { own in
+                enclosing.contains { spec.isSameBind(own, as: $0, in: directory) }
             }
+        }
+        let volume = ManagedVolume(
+            "\(project.namespace)/\(MountRoles.volumeName(ofBind: path, in: directory))", in: paths)
+        return !isMounted
+            && [path, volume.directory].allSatisfy { FileStatus($0, followsLink: false) == nil }
+    }
+
+    /// The binds of current orders that haven't arrived: those of another profile or file, and those that 0.3.0 leaves out.
+    private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
+        specs.flatMap { spec -> [String] in
+            (spec.typed?.images.flatMap(\.volumes) ?? []).compactMap { volume in
+                guard case .path(let given) = volume.source,
+                    case let path = MountRoles.whole(given, in: spec.directory), path.hasPrefix(top + "/"),
+                    volume.isReadOnly
+                else { return nil }
+                return String(path.dropFirst(top.count + 1))
+            }
+        }.filter { kept[$0] == nil }
     }
 
     // MARK: The lasting place
@@ -151,7 +169,7 @@ package final class ProjectReceiver {
             .map { FileArchive.digest(of: $0.content) }
     }
 
-    private func install(seeding binds: [String]) throws {
+    private func install(seeding binds: [String], sparing unsent: [String]) throws {
         let list: String = top + "/sent"
         let former = Set(
             (FileBytes.read(list, limit: Limits.projectBytesMaximum) ?? []).split(separator: 0).map {
@@ -162,25 +180,32 @@ package final class ProjectReceiver {
         }
         let files: [String: String] = kept.filter { !$0.value.isDirectory }.mapValues(\.hash)
         let changed: [String] = files.keys.filter { hash(at: $0) != files[$0] }.sorted()
-        for path in changed {
-            let (location, parent) = ("\(top)/\(path)", FilePath.directory(of: "\(top)/\(path)"))
-            guard FileStatus(location, followsLink: false) == nil || isAsSent(path),
-                FileStatus(parent) == nil || FilePath.resolved(parent).isWithin(path: top)
+        // A service may have replaced a directory of its writable bind by a link.
+        func isInside(_ path: String) -> Bool {
+            FilePath.resolved(FilePath.directory(of: "\(top)/\(path)")).isWithin(path: top)
+        }
+        for path in changed + binds {
+            let location: String = "\(top)/\(path)"
+            guard isInside(path),
+                files[path] == nil || FileStatus(location, followsLink: false) == nil || isAsSent(path)
             else {
                 throw CommandError(
                     "\(location) was changed on this host, and nothing was applied",
                     fix: "take that change into your project, and remove the file there")
             }
         }
-        let present = Set(files.map { "\($0.value) \($0.key)" })
+        func path(in line: String) -> String { String(line.drop { $0 != " " }.dropFirst()) }
+        let spared: Set<String> = former.filter { line in
+            files[path(in: line)] == nil && unsent.contains(where: path(in: line).isWithin(path:))
+        }
+        let present: Set<String> = spared.union(files.map { "\($0.value) \($0.key)" })
         try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })
         try Directory.make("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
         for bind in binds where FileStatus("\(coming)/seed/\(bind)") != nil { try seed(bind) }
-        for line in former.subtracting(present) {
-            let path = String(line.drop { $0 != " " }.dropFirst())
-            if files[path] == nil, isAsSent(path) { unlink("\(top)/\(path)") }
+        for gone in former.subtracting(present).map(path(in:)) where files[gone] == nil {
+            if isInside(gone), isAsSent(gone) { unlink("\(top)/\(gone)") }
         }
-        for (path, entry) in kept where entry.isDirectory {
+        for (path, entry) in kept where entry.isDirectory && isInside(path) {
             try Directory.make("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
         }
         for path in changed { try move(path, from: "kept") }

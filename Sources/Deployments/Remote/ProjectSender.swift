@@ -14,6 +14,8 @@ import Workloads
 
 package struct ProjectSender {
     package private(set) var notes: [String] = []
+    /// The read-only binds and secrets that are missing here, or too large to send.
+    package private(set) var unsent: [String] = []
     private var project: SentProject
     /// Each file or directory, with the rules that leave some of its files out.
     private var sources: [(part: SentProject.Part, path: String, ignored: IgnoredFiles)] = []
@@ -46,6 +48,11 @@ package struct ProjectSender {
             if !named.envFiles.contains(path) { _ = try relative(path) }
             sources.append((.kept, path, IgnoredFiles("")))
         }
+        for path in Set(workloads.flatMap(\.readFiles)).sorted()
+        where travels(path) && FileStatus(path) == nil {
+            withhold(path, because: "it doesn't exist here")
+        }
+        project.unsent = unsent.compactMap(project.place)
         if let compose { takeVariables(of: compose) }
         let services: [ComposeWorkload] = runs ? workloads.compactMap(\.compose).flatMap(\.services) : []
         for case let build? in services.map(\.build) { try add(build) }
@@ -94,14 +101,24 @@ package struct ProjectSender {
             if isReadOnly[path] == false, !isWritten {
                 project.binds += [project.place(of: path)].compactMap { $0 }
             }
-            guard FileStatus(path) != nil, isReadOnly[path] == true || !isWritten else { continue }
-            if FileStatus(path)?.isDirectory == true, let reason = FileArchive.obstacle(in: path) {
-                notes.append("warning: the files of \(path) stay here, since \(reason)")
-            } else {
+            guard isReadOnly[path] == true || !isWritten else { continue }
+            let status: FileStatus? = FileStatus(path)
+            let obstacle: String? = status?.isDirectory == true ? FileArchive.obstacle(in: path) : nil
+            if status != nil, obstacle == nil {
                 sources.append((isReadOnly[path] == true ? .kept : .seed, path, IgnoredFiles("")))
+            } else if isReadOnly[path] == true, !isWritten {
+                withhold(path, because: obstacle ?? "it doesn't exist here")
+            } else if let obstacle {
+                notes.append("warning: the files of \(path) stay here, since \(obstacle)")
             }
         }
         return Set(isReadOnly.keys.filter { !travels($0) || FileStatus($0)?.isDirectory == false })
+    }
+
+    private mutating func withhold(_ path: String, because reason: String) {
+        unsent.append(path)
+        notes.append(
+            "warning: \(path) isn't sent, since \(reason); the other host keeps the files that it has")
     }
 
     private mutating func takeVariables(of compose: AppliedCompose) {

@@ -61,6 +61,8 @@ package struct SentProject: Sendable {
     var secrets: [SecretCommand: [UInt8]] = [:]
     /// The writable binds, below the top.
     var binds: [String] = []
+    /// The read-only binds that the sender lacks or withholds, below the top. The receiver keeps the files that it has of them.
+    var unsent: [String] = []
 
     /// The project's directory below the top.
     var directory: String { "files/of/\(name)" }
@@ -81,7 +83,7 @@ package struct SentProject: Sendable {
             .text(name), .text(namespace), .texts(words), .text(origin), .texts(named.files),
             .texts(named.composeFiles), .texts(named.envFiles),
             .texts(variables.flatMap { [$0.key, $0.value] }),
-            .array(commands), .texts(binds),
+            .array(commands), .texts(binds), .texts(unsent),
         ]).encoded()
     }
 }
@@ -99,6 +101,7 @@ extension SentProject {
             secrets[try SecretCommand(row.texts(0), in: row.text(1), for: row.text(2))] = try row.bytes(3)
         }
         binds = try fields.texts(9)
+        if fields.count > 10 { unsent = try fields.texts(10) }
         try fields.require(name.isPlainRelativePath && !name.contains("/"), "name")
         try fields.require(binds.allSatisfy(\.isPlainRelativePath), "binds")
     }

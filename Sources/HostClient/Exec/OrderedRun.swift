@@ -27,7 +27,11 @@ package struct OrderedRun {
     private var input: StreamRelay?
     private var outputs: [StreamRelay] = []
 
-    package init(_ order: ProgramOrder, isInteractive: Bool, at socket: OrdersSocket) throws(CommandError) {
+    package init(
+        _ order: ProgramOrder, isInteractive: Bool, offer: InputOffer? = nil, at socket: OrdersSocket
+    )
+        throws(CommandError)
+    {
         self.socket = socket
         // Take the signals before changing the terminal's mode, so that no signal leaves it changed.
         signals = TakenSignals.descriptor(
@@ -39,7 +43,7 @@ package struct OrderedRun {
             streams.useTerminal(pseudo, isInteractive: isInteractive)
             terminal = CallersTerminal(of: pseudo)
         } else {
-            try streams.usePipes(isInteractive: isInteractive)
+            try streams.usePipes(isInteractive: isInteractive, offer: offer)
             terminal = nil
         }
         input = streams.input
@@ -70,6 +74,7 @@ package struct OrderedRun {
             if polled[(2 + outputs.count)...].contains(where: { $0.isReady }) { input?.pass() }
             if polled[1].isReady, let end = try takeReport() {
                 for index in outputs.indices { outputs[index].drain() }
+                input?.reviewOffer()
                 return end
             }
         }

@@ -8,7 +8,7 @@ import Workloads
 package struct OrdersSocket {
     let descriptor: Int32
     /// The name to display.
-    let workload: String
+    package let workload: String
     /// The user who owns the workload's programs.
     let owner: UInt32
 

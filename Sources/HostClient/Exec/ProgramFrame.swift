@@ -12,6 +12,8 @@ package enum ProgramFrame: UInt8 {
     case taken
     /// The status of wait(2), in two bytes.
     case end
+    /// The program has read from the input that was only offered (`InputOffer`).
+    case read
 
     /// Unanswered input fits into the connection's buffers, so the two ends never wait for each other.
     package static let (inputBytes, window) = (32 << 10, 4)

@@ -32,8 +32,13 @@ package struct ProgramStreams {
         outputs = [StreamRelay(from: terminal.own, to: STDOUT_FILENO, endsSink: false)]
     }
 
-    mutating func usePipes(isInteractive: Bool) throws(CommandError) {
-        if isInteractive {
+    mutating func usePipes(isInteractive: Bool, offer: InputOffer?) throws(CommandError) {
+        if let offer {
+            // This process keeps the read end too, so that a program that closes its input causes no SIGPIPE.
+            let (reading, writing) = try ProgramStreams.pipe(owner: owner)
+            program[0] = reading
+            input = StreamRelay(offering: offer, to: writing, watch: ReadWatch(writing))
+        } else if isInteractive {
             program[0] = STDIN_FILENO
             if !ProgramStreams.isHandedOn(STDIN_FILENO) {
                 let (reading, writing) = try ProgramStreams.pipe(owner: owner)
@@ -81,71 +86,5 @@ package struct ProgramStreams {
             if geteuid() == 0 { fchown(end, owner, .max) }
         }
         return (ends[0], ends[1])
-    }
-}
-
-/// Bytes on their way from one descriptor to another, as fast as the other takes them.
-struct StreamRelay {
-    private let source: Int32
-    private let sink: Int32
-    /// Whether the sink ends when the source does.
-    private let endsSink: Bool
-    private var waiting: ArraySlice<UInt8> = []
-    private var hasEnded = false
-
-    init(from source: Int32, to sink: Int32, endsSink: Bool) {
-        self.source = source
-        self.sink = sink
-        self.endsSink = endsSink
-    }
-
-    /// Polls the source for input, while no bytes are pending.
-    var reading: Poll.Source {
-        .input(hasEnded || !waiting.isEmpty ? -1 : source)
-    }
-
-    /// Polls the sink for room, while bytes are pending.
-    var writing: Poll.Source { .output(waiting.isEmpty ? -1 : sink) }
-
-    mutating func pass() {
-        if waiting.isEmpty, !read() { return }
-        flush()
-    }
-
-    /// Copies the remaining bytes, once no more will be written.
-    mutating func drain() {
-        while !hasEnded, read() { flush() }
-    }
-
-    /// False where nothing came.
-    private mutating func read() -> Bool {
-        var buffer = [UInt8](repeating: 0, count: 65_536)
-        let count = Glibc.read(source, &buffer, buffer.count)
-        if count < 0, errno == EAGAIN || errno == EINTR { return false }
-        guard count > 0 else {
-            end()
-            return false
-        }
-        waiting = buffer[..<count]
-        return true
-    }
-
-    private mutating func flush() {
-        while !waiting.isEmpty {
-            let count = waiting.withUnsafeBytes { write(sink, $0.baseAddress, $0.count) }
-            if count < 0, errno == EINTR { continue }
-            if count < 0, errno == EAGAIN { return }
-            guard count > 0 else {
-                // Nobody reads any more.
-                waiting = []
-                return end()
-            }
-            waiting = waiting.dropFirst(count)
-        }
-    }
-
-    private mutating func end() {
-        hasEnded = true
-        if endsSink { close(sink) }
     }
 }

@@ -52,6 +52,13 @@ package struct AppliedWorkload {
         let generated: [String] = (generatedVolumes ?? []).map(spec.title(ofVolume:))
         return volumes.filter { !generated.contains($0) }
     }
+
+    /// The spec with only the volumes that tie it to other workloads.
+    package var specWithDataVolumes: WorkloadSpec {
+        var spec: WorkloadSpec = spec
+        spec.volumes = dataVolumes
+        return spec
+    }
 }
 
 extension AppliedWorkload {

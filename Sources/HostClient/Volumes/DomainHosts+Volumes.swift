@@ -25,7 +25,12 @@ extension VolumeGroup {
 extension DomainHosts {
     package func volumeView() throws(CommandError) -> VolumeView {
         let list: PlacedList = try placed()
-        let hosts: [Host] = try all()
+        let known: [String: KnownHost] = KnownHosts.saved(runner.paths)
+        let hosts: [Host] = try all().map {
+            Host(
+                hostStatus: $0.hostStatus, isAlive: $0.isAlive, silence: $0.silence,
+                names: known[$0.hostStatus.host]?.names ?? [])
+        }
         var seen: [String: Int] = [:]
         if !list.formerHosts.isEmpty || hosts.contains(where: { !$0.isAlive }) {
             for host in (try? NodeQuery.hosts(runner.paths)) ?? [] {
@@ -55,6 +60,7 @@ extension DomainHosts {
         let all = try groups()
         let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
         guard found.count == 1 else {
+            if let split = try split(of: text) { throw split.error }
             let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
             throw CommandError(
                 found.isEmpty
@@ -65,11 +71,29 @@ extension DomainHosts {
         return found[0]
     }
 
+    /// - Parameter text: as for `group(withVolume:)`.
+    package func split(of text: String) throws(CommandError) -> VolumeSplit? {
+        let works: [PlacedList.Work] = try placed().works
+        let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
+        return VolumeSplit.all(in: works).first { meant == [$0.volume] }
+    }
+
     /// Nil where this host takes no part in a domain.
     package static func ofVolumes(_ paths: MeshPaths) -> DomainHosts? {
         guard let hosts = DomainHosts.running(paths), (try? hosts.placed())?.isHeard == true else {
             return nil
         }
         return hosts
+    }
+}
+
+extension VolumeSplit {
+    package var error: CommandError {
+        let halves: [String] = hosts.map { host in
+            "on \(host) for \((users[host] ?? []).map(\.description).joined(separator: ", "))"
+        }
+        return CommandError(
+            "the volume \(volume) has several homes, each with its own data: \(halves.joined(separator: "; "))",
+            fix: "choose the data to keep, and the rest is set aside: mesh volume accept \(volume) --on HOST")
     }
 }

@@ -33,15 +33,18 @@ package struct ForecastReport {
 
     package private(set) var rows: [Row] = []
 
-    /// - Parameter only: the one host whose loss is asked about.
-    package init(_ paths: MeshPaths, only: String? = nil) throws {
+    /// - Parameter uncopied: describes the mounts of a spec whose content stays on a lost host.
+    package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.ofVolumes(paths) {
             let view: VolumeView = try domain.volumeView()
             let groups: [VolumeGroup] = try domain.groups { _ in true }
-            for host in view.hosts where host.isAlive && only ?? host.hostStatus.host == host.hostStatus.host
-            {
+            for host in view.hosts where host.isAlive {
                 add(LossForecast(losing: host.hostStatus, groups, view), view)
+            }
+            for (name, indices) in Dictionary(grouping: rows.indices, by: { rows[$0].line.workload }) {
+                let mounts: [String] = StoredOrders.spec(of: name, in: paths).map(uncopied) ?? []
+                for index in indices where !mounts.isEmpty { rows[index].note(uncopied: mounts) }
             }
         }
         let own = DomainHosts(own: runner)
@@ -82,6 +85,13 @@ package struct ForecastReport {
 }
 
 extension ForecastReport.Row {
+    fileprivate mutating func note(uncopied mounts: [String]) {
+        guard successor != nil, state == .ok else { return }
+        state = .note
+        text += ", without the content of \(mounts.joined(separator: " and "))"
+        fix = "run one instance or name a volume to keep that content, or list it in scratch:"
+    }
+
     fileprivate mutating func describe(_ view: VolumeView) {
         let command = "mesh hosts drain \(lost) --off"
         func missing(_ age: Int?) -> String {

@@ -65,7 +65,26 @@ package struct PendingWorkload {
             held[held.count - 1].isHeld = true
         }
         return try held
-            + withoutLease(hosts).filter { other in !held.contains { $0.workload == other.workload } }
+            + (withoutLease(hosts) + ofSplits(hosts)).filter { other in
+                !held.contains { $0.workload == other.workload }
+            }
+    }
+
+    /// Services whose home doesn't create a volume, because another order names another home for it.
+    private static func ofSplits(_ hosts: DomainHosts) throws(CommandError) -> [PendingWorkload] {
+        let works: [PlacedList.Work] = try hosts.placed().works
+        let splits: [VolumeSplit] = VolumeSplit.all(in: works)
+        let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.all()
+        return works.filter(\.isWanted).compactMap { work in
+            guard
+                let lineages = known.first(where: { $0.hostStatus.host == work.home })?.hostStatus.details
+                    .lineages,
+                let split = splits.first(where: {
+                    work.volumes.contains($0.volume) && lineages[$0.volume] == nil
+                })
+            else { return nil }
+            return PendingWorkload(work, reason: split.error.what, advice: [split.error.fix])
+        }
     }
 
     /// Services whose home answers, and keeps them stopped since too few voters do.

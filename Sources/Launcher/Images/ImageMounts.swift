@@ -44,7 +44,8 @@ struct ImageMounts {
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
             volumes[volume.target] = try hold(
-                path, at: volume.target, isReadOnly: volume.isReadOnly, isRecursive: true)
+                path, at: volume.target, isReadOnly: volume.isReadOnly, isRecursive: true,
+                followsLinks: !volume.isNested)
         }
         try checked(fchdir(root), "can't enter the image's files")
         close(root)
@@ -111,10 +112,15 @@ struct ImageMounts {
             open(location, Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC), "can't open \(location)")
     }
 
+    /// - Parameter followsLinks: false refuses a link that a workload has made since the path was checked.
     private func hold(
-        _ source: String, at target: String, isReadOnly: Bool = false, isRecursive: Bool = false
+        _ source: String, at target: String, isReadOnly: Bool = false, isRecursive: Bool = false,
+        followsLinks: Bool = true
     ) throws(LaunchFailure) -> Held {
-        let tree = try checked(mesh_open_tree(source, isRecursive ? 1 : 0), "can't hold \(source)")
+        let depth: Int32 = isRecursive ? 1 : 0
+        let tree: Int32 = try checked(
+            followsLinks ? mesh_open_tree(source, depth) : mesh_open_tree_without_links(source, depth),
+            "can't hold \(source)")
         if isReadOnly { try checked(mesh_make_read_only(tree, 1), "can't make \(source) read-only") }
         return Held(tree: tree, target: target, isReadOnly: isReadOnly)
     }
@@ -134,8 +140,10 @@ struct ImageMounts {
         for volume in image.volumes {
             guard case .kept(let directory) = volume.source else { continue }
             if volume.isScratch { try VolumeFilling.makeEmpty(directory) }
-            try VolumeFilling.fill(directory, from: root, at: volume.target)
-            let volumeHeld = try hold(directory, at: volume.target, isReadOnly: volume.isReadOnly)
+            // A bind is never filled from the image, and a link might lead a nested one's files anywhere.
+            if !volume.isNested { try VolumeFilling.fill(directory, from: root, at: volume.target) }
+            let volumeHeld = try hold(
+                directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
             // Devices are forbidden, as in an image. A volume that root has restored, or filled by hand, may hold some.
             try checked(mesh_forbid_devices(volumeHeld.tree), "can't keep devices out of \(directory)")
             held[volume.target] = volumeHeld

@@ -59,6 +59,8 @@ struct MountedVolume: Equatable {
     let isReadOnly: Bool
     /// A kept directory that begins empty, and that any user may write.
     var isScratch = false
+    /// Whether the source lies inside a directory that a workload can write to. Its path was checked, and has no links.
+    var isNested: Bool = false
 
     /// Where its files are for the launcher.
     var place: String? {

@@ -233,7 +233,8 @@ struct ImagePreparation {
             mounted.append(
                 MountedVolume(
                     source: source, target: volume.target, isReadOnly: volume.isReadOnly,
-                    isScratch: volume.scratch != nil))
+                    isScratch: volume.scratch != nil,
+                    isNested: redirection(at: volume.target)?.subpath.isEmpty == false))
         }
         return mounted
     }
@@ -285,23 +286,31 @@ struct ImagePreparation {
     }
 
     private func bind(_ mount: Mount) throws(LaunchFailure) -> MountedVolume.Source {
+        if let outer = mount.confinement { return .host(try path(of: mount, below: outer, called: outer)) }
         let directory = paths.volumeDirectory(mount.volume, of: configuration.workload.namespace)
         guard Directories.exists(directory) else {
             throw LaunchFailure(
                 "the data of \(mount.wording) isn't at \(directory)", fix: "see mesh volume list")
         }
+        let path: String = try path(of: mount, below: directory, called: "the volume \(mount.volume)")
+        return Directories.isLink(directory) ? .host(path) : .kept(path)
+    }
+
+    private func path(of mount: Mount, below directory: String, called name: String) throws(LaunchFailure)
+        -> String
+    {
         let root: String = try hostPath(directory)
         var path: String = root
-        // A program that has the whole volume may have put a link in the place of a directory.
+        // A program that has the whole directory may have put a link in the place of one of its entries.
         for part in mount.subpath.split(separator: "/") {
             path = try hostPath("\(path)/\(part)")
             guard path.isWithin(path: root) else {
                 throw LaunchFailure(
-                    "\(mount.wording) is a link that leads out of the volume \(mount.volume)",
+                    "\(mount.wording) is a link that leads out of \(name)",
                     fix: "mount the directory that it leads to")
             }
         }
-        return Directories.isLink(directory) ? .host(path) : .kept(path)
+        return path
     }
 
     /// A directory that isn't there is made, as docker does.

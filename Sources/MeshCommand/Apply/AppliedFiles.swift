@@ -292,6 +292,11 @@ struct AppliedFiles {
         SharedVolumes.complete(&workloads, in: paths)
     }
 
+    /// Call it before anything is built or run from the files.
+    func refuseEscapes(_ paths: MeshPaths) throws(CommandError) {
+        try AppliedMounts.refuseEscapes(of: workloads, compose, paths)
+    }
+
     /// Gives the mounts their roles. Those that images declare are known once the images are here.
     mutating func assignRoles(_ paths: MeshPaths) throws(CommandError) {
         mounts = try AppliedMounts(&workloads, paths)
@@ -329,7 +334,9 @@ struct AppliedFiles {
     /// A line for each ignored setting.
     var warnings: [String] {
         ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
-            + mounts.warnings(dataSettings) + dataWarnings
+            + workloads.compactMap(\.compose).flatMap(\.services).flatMap { service in
+                service.warnings.map { "\(service.file):\(service.line): warning: \(service.service): \($0)" }
+            } + mounts.warnings(dataSettings) + dataWarnings
     }
 
     private static func realPath(_ path: String) throws(CommandError) -> String {

@@ -68,6 +68,7 @@ struct Apply: ProjectCommand {
         let paths = options.directories.paths
         var applied = try AppliedFiles(
             files, trustDomain: trustDomain, options: compose, directories: paths, runsCommands: true)
+        try applied.refuseEscapes(paths)
         try applied.compose?.refuse()
         if case let problems = ReservedNamespace.problems(of: applied.workloads),
             let file = problems.first?.file
@@ -94,7 +95,7 @@ struct Apply: ProjectCommand {
         // A terminal that hangs up must not leave the project stopped on both sides. Children get the usual action.
         for number in [SIGHUP, SIGPIPE] { signal(number) { _ in } }
         var move = try MoveIn(project, docker, options.directories)
-        try move.takeImages(of: applied.workloads)
+        try move.takeImages(of: applied.workloads, started: applied.workloads(of: services, withNeeds: true))
         let names: [WorkloadName] = applied.workloads.map(\.spec.workload)
         var answer: CommandOutput
         do { answer = try carryOut(&applied) { try move.takeData(of: $0) } } catch {

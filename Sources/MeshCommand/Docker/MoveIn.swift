@@ -46,7 +46,9 @@ struct MoveIn {
     private let namespace: String
     private let engine: DockerVolumes
     private let directories: DirectoryOptions
+    /// The services' containers. Those of `docker compose run` are neither moved nor stopped.
     private let containers: [ComposeContainer]
+    private let oneOffs: [ComposeContainer]
     private let dockerVolumes: Set<String>
     private var record: MoveInRecord
     private let isRunningInMesh: Bool
@@ -62,7 +64,8 @@ struct MoveIn {
         (self.directories, replaces) = (directories, options.replace)
         engine = DockerVolumes(docker: try DockerClient(options.command), project: project.dockerName)
         record = try MoveInRecord(of: namespace, directories.paths, locks: options.fromDocker)
-        containers = try ComposeContainer.all(of: project.dockerName, engine.docker)
+        let all: [ComposeContainer] = try ComposeContainer.all(of: project.dockerName, engine.docker)
+        (containers, oneOffs) = (all.filter { !$0.isOneOff }, all.filter(\.isOneOff))
         dockerVolumes = Set(try engine.volumes())
         let names = Set(compose.workloads.map(\.spec.workload))
         isRunningInMesh = try StandingWork.all(directories.value).contains {
@@ -100,8 +103,8 @@ struct MoveIn {
     }
 
     private func danger() throws -> String? {
-        if let writer = containers.first(where: {
-            $0.isRunning && $0.mounts.contains(where: MoveIn.holdsData)
+        if let writer = (containers + oneOffs).first(where: {
+            $0.isRunning && $0.mounts.contains(where: \.holdsData)
         }) {
             return "runs, and its service \(writer.service) has data"
         }
@@ -110,7 +113,7 @@ struct MoveIn {
         let named: String? = project.namedVolumes.first {
             dockerVolumes.contains($0.dockerName) && !known.contains("\(namespace)/\($0.meshName)")
         }?.dockerName
-        let isNew: Bool = !known.contains { $0.hasPrefix(namespace + "/") }
+        let isNew: Bool = !isCopied && !known.contains { $0.hasPrefix(namespace + "/") }
         let unnamed: String? = isNew ? containers.flatMap(\.mounts).first(where: \.isVolume)?.source : nil
         return (named ?? unnamed).map { "has the volume \($0), which would begin empty here" }
     }
@@ -121,16 +124,12 @@ struct MoveIn {
             .union(ManagedVolume.all(in: paths).map(\.title))
     }
 
-    private static func holdsData(_ mount: ComposeContainer.Mount) -> Bool {
-        mount.isWritable
-            && (mount.isVolume
-                || !mount.source.isEmpty && !MountRoles.isOfHost(mount.source, isReadOnly: false))
-    }
-
     // MARK: Images
 
     /// Takes the very images that the containers have, since a newer one of the same name may not read their data.
-    mutating func takeImages(of workloads: [AppliedWorkload]) throws {
+    ///
+    /// - Parameter started: the workloads that this command starts.
+    mutating func takeImages(of workloads: [AppliedWorkload], started: [AppliedWorkload]) throws {
         guard
             !containers.isEmpty || record.runs != nil
                 || project.namedVolumes.contains(where: { dockerVolumes.contains($0.dockerName) })
@@ -147,66 +146,43 @@ struct MoveIn {
                 "\(namespace) runs in mesh already, and nothing was changed",
                 fix: "mesh stop '\(namespace)/*', and add --replace")
         }
+        try MoveInPlan.refuseLeftovers(containers + oneOffs, started: started)
         let store = ImageStore(paths: paths)
-        var taken: Set<ImageName> = []
-        for service in workloads.compactMap(\.compose).flatMap(\.services) {
-            guard let name = try? ImageName(parsing: service.configuration.image.name), name.digest == nil,
-                taken.insert(name).inserted
-            else { continue }
-            let tags: [String] = project.builtImageNames(of: service.service) + [name.familiar]
-            guard
-                let id = try containers.first(where: { $0.service == service.service })?.image
-                    ?? tags.flatMap({ try engine.docker.run(["images", "--quiet", "--no-trunc", $0]) }).first
-            else { continue }
-            try engine.docker.saveImage(id, as: name, in: store)
-            lines.append("\(name.familiar): is taken from docker")
+        var taken: [String: StoredImage] = [:]
+        for workload in workloads {
+            for service in workload.compose?.services ?? [] {
+                guard let name = try? ImageName(parsing: service.configuration.image.name),
+                    name.digest == nil,
+                    let id = try image(of: service, named: name)
+                else { continue }
+                let known: StoredImage? = taken["\(name.full) \(id)"]
+                let image: StoredImage = try known ?? engine.docker.saveImage(id, as: name, in: store)
+                taken["\(name.full) \(id)"] = image
+                try store.noteTaken(image, as: name, for: workload.spec.workload)
+                if known == nil { lines.append("\(name.familiar): is taken from docker") }
+            }
         }
+    }
+
+    private func image(of service: ComposeWorkload, named name: ImageName) throws -> String? {
+        let tags: [String] = project.builtImageNames(of: service.service) + [name.familiar]
+        return try containers.first { $0.service == service.service }?.image
+            ?? tags.flatMap { try engine.docker.run(["images", "--quiet", "--no-trunc", $0]) }.first
     }
 
     // MARK: Volumes
 
-    /// The volume of docker's that each of mesh's is to get, by `NAMESPACE/NAME`.
-    private mutating func volumes(of applied: AppliedFiles) throws(CommandError) -> [String: String] {
-        var found: [String: String] = [:]
-        for volume in project.namedVolumes where dockerVolumes.contains(volume.dockerName) {
-            found["\(namespace)/\(volume.meshName)"] = volume.dockerName
-        }
-        for (workload, mount) in applied.mounts.all where workload.namespace == namespace {
-            let label: String = mount.program.isEmpty ? workload.name : mount.program
-            let theirs: [ComposeContainer.Mount] = containers.filter {
-                ProgramName.label($0.service) == label
-            }
-            .flatMap(\.mounts)
-            guard let other = theirs.first(where: { $0.target == mount.target }), MoveIn.holdsData(other)
-            else { continue }
-            switch mount.source {
-            case .named(let name) where other.isVolume: found["\(namespace)/\(name)"] = other.source
-            case .image where other.isVolume && mount.role == .data:
-                found["\(namespace)/\(mount.volume)"] = other.source
-            case .image where other.isVolume:
-                lines.append(
-                    "note: \(mount.target) of \(workload) is each instance's own, and stays in docker")
-            case .path(let path)
-            where other.isVolume || FilePath.resolved(path) == FilePath.resolved(other.source):
-                guard
-                    !other.isVolume
-                        || !project.namedVolumes.contains(where: { $0.dockerName == other.source })
-                else { fallthrough }
-            default:
-                throw CommandError(
-                    "docker has \(other.source) at \(mount.target) of \(workload), where this file has \(mount.wording); nothing was changed",
-                    fix:
-                        "type this on that machine, in the directory and with the file that docker compose has used"
-                )
-            }
-        }
-        return found
-    }
-
     /// Stops docker's services, and copies their volumes.
     mutating func takeData(of applied: AppliedFiles) throws {
-        guard !isCopied || replaces && !isRunningInMesh else { return }
-        let volumes: [String: String] = try volumes(of: applied)
+        guard !isCopied || replaces && !isRunningInMesh, let compose = applied.compose else { return }
+        let plan = try MoveInPlan(
+            compose, applied.workloads, applied.mounts, containers: containers, existing: dockerVolumes)
+        let volumes: [String: String] = plan.volumes
+        let left: [String] = try engine.volumesOfProject().filter { name in
+            !volumes.values.contains(name) && !containers.flatMap(\.mounts).contains { $0.source == name }
+        }
+        lines +=
+            plan.notes + left.map { "warning: docker's volume \($0) isn't in the file, and stays in docker" }
         let stored: Set<String> = try storedVolumes()
         if !replaces,
             let title = volumes.keys.sorted().first(where: {

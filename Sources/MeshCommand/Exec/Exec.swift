@@ -1,5 +1,6 @@
 import ArgumentParser
 import CLinuxShims
+import Deployments
 import Glibc
 import HostClient
 import HostSupport
@@ -14,14 +15,22 @@ struct Exec: ParsableCommand {
             this command are forwarded to the program. mesh exec -it NAME bash is a shell there. A workload that doesn't run here is looked for on \
             the other hosts of the domain.
 
+            A file or a pipe on standard input is passed to the program, and stays unread if the program doesn't read it.
+
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
             executed; 127 it isn't found.
             """)
 
-    @Flag(name: .shortAndLong, help: "Pass standard input to it.")
+    @Flag(name: .shortAndLong, help: "Pass standard input to it, also from a terminal.")
     var interactive = false
 
-    @Flag(name: .shortAndLong, help: "Give it a terminal of its own.") var tty = false
+    @Flag(name: [.customShort("t"), .customLong("tty")], help: "Give it a terminal of its own.")
+    var terminal = false
+
+    @Flag(
+        name: [.customShort("T"), .customLong("no-tty"), .customLong("no-TTY")],
+        help: "Give it no terminal, which is the default.")
+    var noTerminal = false
 
     @Option(
         name: .shortAndLong,
@@ -50,6 +59,13 @@ struct Exec: ParsableCommand {
     @Argument(parsing: .captureForPassthrough, help: "The program and its arguments.")
     var command: [String] = []
 
+    var tty: Bool { terminal && !noTerminal }
+
+    /// An agent passes the input of another host by `-i`.
+    func inputOffer() -> InputOffer? {
+        interactive || tty || getenv(OrderedRun.orderVariable) != nil ? nil : InputOffer()
+    }
+
     func validate() throws {
         guard !words.isEmpty else {
             throw ValidationError(
@@ -62,6 +78,7 @@ struct Exec: ParsableCommand {
     }
 
     func run() throws {
+        let offer: InputOffer? = inputOffer()
         var order = ProgramOrder(words: words)
         order.hasTerminal = tty
         let inner = program == nil ? ProgramArgument.find(self.workload, in: directories.paths) : nil
@@ -80,16 +97,27 @@ struct Exec: ParsableCommand {
                 throw CommandError("standard input is no terminal", fix: "leave -t out, and keep -i")
             }
             if let target = try ProgramTarget(toEnter: workload, hosts, directories.paths) {
-                try RemoteProgram.run(.exec, order, isInteractive: interactive, at: target, directories.paths)
+                noteOtherProject(of: target.workload)
+                try RemoteProgram.run(
+                    .exec, order, isInteractive: interactive, offer: offer, at: target, directories.paths)
             }
             let socket = try OrdersSocket(of: workload, in: directories.paths)
-            var program = try OrderedRun(order, isInteractive: interactive, at: socket)
+            noteOtherProject(of: socket.workload)
+            var program = try OrderedRun(order, isInteractive: interactive, offer: offer, at: socket)
             OrderedRun.end(try program.run())
         } catch let failure as CommandError {
             throw CommandError(
                 failure.what, fix: failure.fix,
                 exitCode: failure.exitCode == 1 ? OrderedRun.ownFailure : failure.exitCode)
         }
+    }
+
+    /// In a project's directory, a bare name that the project doesn't define may lead into another project.
+    private func noteOtherProject(of found: String) {
+        guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
+            let project = ProjectNames(directories.paths), !found.hasPrefix(project.namespace + "/")
+        else { return }
+        Notices.send("note: \(project.namespace) has no service \(workload), so this is \(found)\n")
     }
 
     private static func passedVariables() -> [[UInt8]] {

@@ -250,6 +250,7 @@ struct Build: ServiceCommand {
 
     func answer() throws -> CommandOutput {
         let (applied, project) = try read()
+        try applied.refuseEscapes(options.directories.paths)
         try project.refuse()
         let chosen: [AppliedWorkload] = try applied.workloads(of: services, withNeeds: false).filter {
             $0.compose?.services.contains { $0.build != nil } == true

@@ -1,5 +1,6 @@
 // A change of the orders about some workloads, wherever those run: stop, removal, restart or rollback.
 
+import AgentLogic
 import Deployments
 import HostClient
 import HostSupport
@@ -85,8 +86,12 @@ enum OrderChange {
         // This host has no order about an orphan of other hosts.
         var sent = self == .remove ? names.filter { !specs.map(\.workload).contains($0) } : []
         for name in sent { try hosts.send(.remove(name)) }
+        let earlier: [WorkloadSpec] =
+            self == .rollback ? try OrderChange.earlierVersions(of: specs, hosts) : []
         for name in Need.sorted(specs, by: { $0 }).map(\.workload) {
-            if try self == .rollback ? goBack(name, hosts) : send(name, hosts) {
+            if try self == .rollback
+                ? goBack(to: earlier.first { $0.workload == name }, hosts) : send(name, hosts)
+            {
                 sent.append(name)
             } else if isGroup {
                 outcomes.add(name, "was never changed")
@@ -140,11 +145,27 @@ enum OrderChange {
         return true
     }
 
-    /// False where there is no former spec.
-    private func goBack(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
-        guard let last = try hosts.order(of: name), case .run(let current, _, let turn) = last.subject,
-            var spec = try hosts.order(of: name, former: true)?.spec
+    /// Chooses all homes before any order is sent, so that a refusal changes nothing.
+    private static func earlierVersions(of specs: [WorkloadSpec], _ hosts: DomainHosts) throws
+        -> [WorkloadSpec]
+    {
+        let earlier: [WorkloadSpec] = try ExclusiveHome.returning(
+            specs.compactMap { later in
+                try hosts.order(of: later.workload, former: true)?.spec.map { ($0, later) }
+            },
+            hosts)
+        for line in ProtectionLoss.warnings(for: earlier, hosts.runner.paths) {
+            Notices.send(Table.visible(line) + "\n")
+        }
+        return earlier
+    }
+
+    /// False if there is no earlier spec.
+    private func goBack(to spec: WorkloadSpec?, _ hosts: DomainHosts) throws -> Bool {
+        guard let spec, let last = try hosts.order(of: spec.workload),
+            case .run(_, _, let turn) = last.subject
         else { return false }
+        let name: WorkloadName = spec.workload
         // Roll the port relay back too, if it was changed with the workload.
         if let portRelay = try hosts.order(of: name.portRelay),
             portRelay.issuedAt + OrderChange.togetherDuration > last.issuedAt
@@ -152,8 +173,6 @@ enum OrderChange {
             try hosts.send(
                 try hosts.order(of: name.portRelay, former: true)?.subject ?? .remove(name.portRelay))
         }
-        // A workload that must never run twice is rolled back on its current home.
-        spec.continueHome(of: current)
         try hosts.send(.run(spec, isStopped: false, turn: turn))
         return true
     }

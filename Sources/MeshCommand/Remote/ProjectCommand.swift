@@ -36,6 +36,9 @@ extension ProjectCommand {
 enum ReceivedCommand {
     /// A hidden subcommand.
     static let subcommand = "receive-project"
+    /// The same for a project with paths that aren't sent. Release 0.3.0 would delete their files, and refuses this name.
+    static let partialSubcommand: String = "receive-partial-project"
+    static let subcommands: [String] = [subcommand, partialSubcommand]
 
     static func run() throws {
         let receiver = try ProjectReceiver { try parse($0).use == .applies }

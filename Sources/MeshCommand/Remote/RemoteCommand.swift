@@ -15,13 +15,19 @@ struct RemoteCommand {
     /// Set for a command that is to end with its ssh connection.
     private static let tiedVariable = "MESH_ENDS_WITH_SSH"
 
+    /// Whether another machine has sent this command. `endWithConnection` clears the variable.
+    static let isReceived: Bool = getenv(tiedVariable) != nil
+
     let host: SSHHost
     let words: [String]
 
     /// Returns only for commands that run here, and call others for their work.
     func run(_ command: any ParsableCommand) throws {
+        try RemoteCommand.refuseBinaryArguments()
         switch command {
         case is Completion, is Cp: return
+        case let run as Run:
+            execute(try run.wordsForOtherMachine() ?? words, options: streams(readsInput: true))
         case let up as Up:
             let begin: Int = monotonicMilliseconds()
             let (code, applied) = try send(up)
@@ -34,11 +40,7 @@ struct RemoteCommand {
             let port: UInt16 = try page.port ?? RemoteCommand.freePort()
             execute(
                 words + ["--port", "\(port)"], options: RemoteCommand.tunnel("127.0.0.1:\(port)", to: port))
-        case let exec as Exec:
-            let own: [String: String] = ProcessEnvironment.environment()
-            execute(
-                words, variables: exec.env.compactMap { name in own[name].map { "\(name)=\($0)" } },
-                options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
+        case let exec as Exec: try run(exec)
         case is Stop, is Restart, is Rm, is Rollback, is Logs:
             execute(
                 try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.workloads),
@@ -49,9 +51,44 @@ struct RemoteCommand {
             execute(
                 words,
                 options: streams(
-                    readsInput: command is Run || command is Join || command is ImagePull
+                    readsInput: command is Join || command is ImagePull
                         || words.contains("-")))
         }
+    }
+
+    /// A byte that isn't UTF-8 would arrive as another character.
+    private static func refuseBinaryArguments() throws(CommandError) {
+        for index in 1..<Int(CommandLine.argc) {
+            guard let word = CommandLine.unsafeArgv[index], String(validatingCString: word) == nil else {
+                continue
+            }
+            throw CommandError(
+                "argument \(index) isn't UTF-8, and can't be sent to \(SSHHost.variable) unchanged",
+                fix: "type the command on that machine", exitCode: 64)
+        }
+    }
+
+    private func run(_ exec: Exec) throws -> Never {
+        let own: [String: String] = ProcessEnvironment.environment()
+        let variables: [String] = exec.env.compactMap { name in own[name].map { "\(name)=\($0)" } }
+        // Earlier releases don't know -T, and have no terminal without it either.
+        let options: [String] = words.dropLast(exec.command.count + 1).compactMap { word in
+            guard exec.noTerminal else { return word }
+            if ["--no-tty", "--no-TTY", "--tty"].contains(word) { return nil }
+            guard word.hasPrefix("-"), word.dropFirst().allSatisfy("itT".contains) else { return word }
+            return word.contains("i") ? "-i" : nil
+        }
+        let words: [String] = options + words.suffix(exec.command.count + 1)
+        guard let offer = exec.inputOffer() else {
+            execute(
+                words, variables: variables,
+                options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
+        }
+        var ssh = OfferingSSH(offer)
+        let code: Int32 = SSHHost.exitCode(
+            of: try ssh.run(sshWords(words, variables: variables + [ssh.variable], options: ["-T"])))
+        if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfLoss(on: host.name) }
+        exit(code)
     }
 
     /// A terminal has one stream for output and errors, so the other side gets one only where all three are this one's.
@@ -62,13 +99,16 @@ struct RemoteCommand {
     }
 
     private func execute(_ words: [String], variables: [String] = [], options: [String]) -> Never {
+        ChildProcess.execute(
+            sshWords(words, variables: variables, options: options), environment: mesh_environment())
+    }
+
+    private func sshWords(_ words: [String], variables: [String], options: [String]) -> [String] {
         // ssh would end each session at a terminal with a line of its own.
         let quiet: [String] = options.contains { $0.hasPrefix("-t") } ? ["-o", "LogLevel=ERROR"] : []
-        ChildProcess.execute(
-            host.words(
-                ofMesh: words, variables: variables + ["\(RemoteCommand.tiedVariable)=1"],
-                options: options + quiet),
-            environment: mesh_environment())
+        return host.words(
+            ofMesh: words, variables: variables + ["\(RemoteCommand.tiedVariable)=1"],
+            options: options + quiet)
     }
 
     /// The names of the workloads in a file here; any other word as it is.
@@ -120,12 +160,16 @@ struct RemoteCommand {
     private func send(_ command: any ProjectCommand) throws -> (exitCode: Int32, applied: AppliedFiles) {
         let applied = try AppliedFiles(
             command.files, trustDomain: nil, options: command.compose, isForOtherHost: true)
+        // A refused service's files wouldn't be sent, and the other host would delete them before it refused too.
+        if command.use == .applies { try applied.compose?.refuse(isForOtherHost: true) }
         let sender = try ProjectSender(
             applied.workloads, compose: applied.compose,
             otherFiles: (applied.manifests?.files ?? []) + [applied.alerts?.source].compactMap { $0 },
             named: try command.namedFiles(), words: words, runs: command.use != .reads)
         for note in sender.notes { Notices.send(Table.visible(note) + "\n") }
-        let ssh = ChildProcess(host.words(ofMesh: [ReceivedCommand.subcommand], options: ["-T", "-C"]))
+        let isPartial: Bool = command.use == .applies && !sender.unsent.isEmpty
+        let subcommand: String = isPartial ? ReceivedCommand.partialSubcommand : ReceivedCommand.subcommand
+        let ssh = ChildProcess(host.words(ofMesh: [subcommand], options: ["-T", "-C"]))
         guard let (process, pipe) = ssh.spawn(piping: STDIN_FILENO) else {
             throw CommandError("ssh can't be started: \(errorText(errno))", fix: "check its permissions")
         }
@@ -146,7 +190,12 @@ struct RemoteCommand {
         if code == SSHHost.failureCode {
             Notices.send("mesh: ssh to \(host.name) has failed; typing the command again finishes it\n")
         }
-        if code == 64, !isOpen {
+        if code == 64, isPartial {
+            Notices.send(
+                Table.visible(
+                    "mesh: if \(host.name) has an earlier release, it refuses, since it would delete its files of "
+                        + "\(sender.unsent.joined(separator: ", ")); see mesh upgrade") + "\n")
+        } else if code == 64, !isOpen {
             Notices.send("mesh: \(host.name) may have an earlier release; see mesh upgrade\n")
         }
         return (code, applied)
@@ -156,7 +205,7 @@ struct RemoteCommand {
 
     /// Without a terminal sshd sends no signal when its connection ends, and a command that writes nothing would stay.
     static func endWithConnection() {
-        guard getenv(tiedVariable) != nil else { return }
+        guard isReceived else { return }
         unsetenv(tiedVariable)
         guard isatty(STDOUT_FILENO) == 0 else { return }
         let parent: pid_t = getpid()

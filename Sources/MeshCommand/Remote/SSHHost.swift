@@ -57,12 +57,27 @@ struct SSHHost {
             + ["--", name]
     }
 
-    /// The words that run a script of sh there. The login's own shell sees nothing but quoted words.
+    /// Restores the words of `encoded`, and runs the first one as a script. It has no character that any shell treats specially
+    /// between single quotes.
+    private static let decoder: String =
+        #"for w do w=$(printf %bx "$w"); shift; set -- "$@" "${w%x}"; done; w=$1; shift; eval "$w""#
+
+    /// The words that run a script of sh there, whichever shell the login has.
     func words(_ script: String, _ arguments: [String] = [], options: [String] = ["-T"]) -> [String] {
         let whole = "PATH=$PATH:$HOME/.local/bin:/usr/local/bin:/usr/sbin:/sbin; " + script
-        return words(options: options) + [
-            (["sh", "-c", whole, "sh"] + arguments).map(ShellWord.quoted).joined(separator: " ")
-        ]
+        let encoded: [String] = ([whole] + arguments).map(SSHHost.encoded)
+        return words(options: options) + ["sh -c '\(SSHHost.decoder)' sh " + encoded.joined(separator: " ")]
+    }
+
+    /// Between single quotes fish still reads backslashes, and csh reads `!` and line ends. Such bytes become octal escapes.
+    static func encoded(_ word: String) -> String {
+        let parts: [String] = word.utf8.map { byte in
+            guard !(0x20...0x7E).contains(byte) || "\\'!".utf8.contains(byte) else {
+                return String(Unicode.Scalar(byte))
+            }
+            return "\\0\(byte >> 6)\(byte >> 3 & 7)\(byte & 7)"
+        }
+        return "'\(parts.joined())'"
     }
 
     /// The words that run mesh there. sh turns an end by a signal into an exit code, which ssh passes on.

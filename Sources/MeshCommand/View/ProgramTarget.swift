@@ -13,6 +13,8 @@ struct ProgramTarget {
     let workload: String
     /// As that host's `mesh exec` takes it.
     let instance: String
+    /// Whether the host can take an `InputOffer`.
+    var reportsReads: Bool = false
 }
 
 extension ProgramTarget {
@@ -36,7 +38,8 @@ extension ProgramTarget {
             }
             let found = report["instances"].list[0]
             self.init(
-                host: host, workload: found["workload"].text ?? "", instance: found["instance"].text ?? "")
+                host: host, workload: found["workload"].text ?? "", instance: found["instance"].text ?? "",
+                reportsReads: view.known.contains { $0.hostStatus.host == host && $0.reportsReads })
             return
         }
         let number = InstanceName(name).number
@@ -55,7 +58,8 @@ extension ProgramTarget {
         }
         try ProgramTarget.check(place.host, "\(place.slot) runs on", workload, view)
         self.init(
-            host: place.host.hostStatus.host, workload: workload.description, instance: place.slot.description
+            host: place.host.hostStatus.host, workload: workload.description,
+            instance: place.slot.description, reportsReads: place.host.reportsReads
         )
     }
 
@@ -122,6 +126,10 @@ extension ProgramTarget {
 }
 
 extension DomainHosts.Host {
+    fileprivate var reportsReads: Bool {
+        hostStatus.details.generation >= HostStatus.Details.currentGeneration
+    }
+
     fileprivate var runningSlots: [Slot] {
         hostStatus.details.instances?.map { $0.row(at: KeyFiles.now()) }.filter { $0.state == .running }.map(
             \.slot)

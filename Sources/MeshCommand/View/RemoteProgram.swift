@@ -13,13 +13,17 @@ struct RemoteProgram {
     private let terminal: CallersTerminal?
     private let signals: Int32
     private var hasInput: Bool
+    /// Nil once the program has read.
+    private var offer: InputOffer?
     private var credit = ProgramFrame.window
 
     /// Ends this process as the program ends.
     static func run(
-        _ kind: HostQuery.Kind, _ order: ProgramOrder, isInteractive: Bool, at target: ProgramTarget,
-        _ paths: MeshPaths
+        _ kind: HostQuery.Kind, _ order: ProgramOrder, isInteractive: Bool, offer given: InputOffer? = nil,
+        at target: ProgramTarget, _ paths: MeshPaths
     ) throws -> Never {
+        if !target.reportsReads { given?.warnOfLoss(on: target.host) }
+        let offer: InputOffer? = target.reportsReads ? given : nil
         let status = try CommandError.at(target.host) {
             let socket = try HostSocket(calling: [target.host], paths)
             defer { withExtendedLifetime(socket) {} }
@@ -30,7 +34,7 @@ struct RemoteProgram {
             let size = terminal?.size ?? winsize()
             let details = JSON.object([
                 "order": .text(order.encoded().hex), "instance": .text(target.instance),
-                "interactive": .bool(isInteractive),
+                "interactive": .bool(isInteractive || offer != nil), "offered": .bool(offer != nil),
                 "rows": .number(Int(size.ws_row)), "columns": .number(Int(size.ws_col)),
             ])
             try link.send(.query(HostQuery(kind: kind, name: target.workload, details: details).encoded))
@@ -38,7 +42,7 @@ struct RemoteProgram {
                 link: link, terminal: terminal,
                 signals: TakenSignals.descriptor(
                     TakenSignals.ending + (order.hasTerminal ? [SIGWINCH] : [SIGUSR1, SIGUSR2])),
-                hasInput: isInteractive)
+                hasInput: isInteractive || offer != nil, offer: offer)
             return try program.relay()
         }
         OrderedRun.end(.program(waitStatus: status))
@@ -49,7 +53,8 @@ struct RemoteProgram {
         defer { terminal?.end() }
         var misses = 0
         while true {
-            var polled = [link.stream.descriptor, signals, hasInput && credit > 0 ? STDIN_FILENO : -1].map(
+            let wantsInput: Bool = hasInput && credit > 0 && offer?.offered == nil
+            var polled = [link.stream.descriptor, signals, wantsInput ? STDIN_FILENO : -1].map(
                 Poll.Source.input)
             if Poll.wait(for: &polled, milliseconds: 1_000) == .timedOut {
                 misses = link.stream.isPeerAlive?() == false ? misses + 1 : 0
@@ -74,6 +79,9 @@ struct RemoteProgram {
         case .output?: try StandardOutput.write(Array(frame.dropFirst()))
         case .error?: _ = FileBytes.write(Array(frame.dropFirst()), to: STDERR_FILENO)
         case .taken?: credit += 1
+        case .read?:
+            offer?.accept()
+            offer = nil
         case .end?: return Int32(ProgramFrame.number(0, in: frame))
         default: break
         }
@@ -81,12 +89,17 @@ struct RemoteProgram {
     }
 
     private mutating func passInput() {
+        guard let bytes = offer == nil ? RemoteProgram.readInput() : offer?.peek() else { return }
+        hasInput = !bytes.isEmpty
+        credit = credit - 1
+        try? link.send(.bytes(ProgramFrame.input.with(bytes)))
+    }
+
+    /// Empty at the end of the input; nil if nothing has arrived.
+    private static func readInput() -> [UInt8]? {
         var buffer = [UInt8](repeating: 0, count: ProgramFrame.inputBytes)
         let count = read(STDIN_FILENO, &buffer, buffer.count)
-        if count < 0, errno == EAGAIN || errno == EINTR { return }
-        hasInput = count > 0
-        credit = credit - 1
-        try? link.send(.bytes(ProgramFrame.input.with(buffer.prefix(max(0, count)))))
+        return count < 0 && (errno == EAGAIN || errno == EINTR) ? nil : Array(buffer.prefix(max(0, count)))
     }
 
     private func passSignals() {

@@ -19,12 +19,31 @@ package enum ExclusiveHome {
             do throws(HomeChoice.Refusal) { try choice.settle(&spec, former: former, &homes) } catch {
                 // A volume that was just restored or moved is reported within a second.
                 switch error {
-                case .barredData, .newestIsCopy: if monotonicMilliseconds() < deadline { return false }
+                case .barredData, .newestIsCopy, .noCommonHost(_, _, _?):
+                    if monotonicMilliseconds() < deadline { return false }
                 default: break
                 }
                 throw error.wording(for: spec)
             }
             return true
+        }
+    }
+
+    /// The earlier versions as they can replace the later ones: with the roles of their mounts, and on the homes of their data.
+    package static func returning(
+        _ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)], _ hosts: DomainHosts
+    ) throws(CommandError) -> [WorkloadSpec] {
+        guard hosts.scope == .domain, let first = versions.first?.earlier else {
+            return versions.map { earlier, later in
+                var spec: WorkloadSpec = earlier
+                spec.inheritRoles(of: later)
+                return spec
+            }
+        }
+        let choice = HomeChoice(try hosts.volumeView())
+        do throws(HomeChoice.Refusal) { return try choice.settle(returning: versions) } catch {
+            let refused = versions.first { (try? choice.settle(returning: [$0])) == nil }
+            throw error.wording(for: refused?.earlier ?? first)
         }
     }
 
@@ -37,7 +56,8 @@ package enum ExclusiveHome {
             guard let order = try hosts.order(of: name),
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == host,
                 spec.volumes.isEmpty, !spec.mounts.contains(where: \.isFixed),
-                let home = try? HomeChoice(hosts.volumeView()).choose(for: spec, after: host, but: [host]),
+                let home = try? HomeChoice(hosts.volumeView()).choose(
+                    for: HomeGroup([spec]), after: host, but: [host]),
                 home != host
             else { continue }
             spec.placement.home = home
@@ -91,6 +111,15 @@ extension HomeChoice.Refusal {
                 fix:
                     "let it, take the data along by mesh volume move \(volume) HOST, and change the file then"
             )
+        case .split(let split): return split.error
+        case .noCommonHost(let members, let volumes, let host):
+            let subject: String =
+                "\(members.map(\.description).joined(separator: ", ")) share \(volumes.joined(separator: ", "))"
+            return CommandError(
+                "\(subject), and so need one host, but "
+                    + (host.map { "their data is tied to \($0), where not all of them may run" }
+                        ?? "no host may run all of them"),
+                fix: "let them all run on \(host ?? "one host") in their files, or give each its own volume")
         case .noHost:
             return CommandError("no host may have \(name)", fix: "see mesh ps --wide, and the file's hosts")
         }

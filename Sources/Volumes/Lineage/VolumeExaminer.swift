@@ -61,6 +61,7 @@ package struct VolumeExaminer {
         guard heard != nil || volumes.allSatisfy({ records.record(of: $0)?.lineage != nil }) else {
             return false
         }
+        guard isAlone || mayCreateVolumes else { return false }
         var hosts: [HostStatus] = heard ?? []
         let settled: [Lineage] = volumes.compactMap(records.record).filter { $0.chosenOver == nil }
             .compactMap(\.lineage)
@@ -73,6 +74,16 @@ package struct VolumeExaminer {
         // Each service of a group has its own order, and a stale one must not start beside those that have moved.
         return isAlone
             || (try? DomainHosts.ofVolumes(paths)?.volumeView())?.isHandedOver(volumes, after: epoch) != true
+    }
+
+    private var mayCreateVolumes: Bool {
+        let new: [String] = volumes.filter {
+            records.record(of: $0)?.lineage == nil
+                && FileStatus(ManagedVolume($0, in: paths).directory) == nil
+        }
+        guard !new.isEmpty else { return true }
+        guard let view = try? DomainHosts.ofVolumes(paths)?.volumeView() else { return false }
+        return new.allSatisfy { view.mayCreate($0, in: epoch) }
     }
 
     /// The order may name another home by now, so no epoch is taken from it.

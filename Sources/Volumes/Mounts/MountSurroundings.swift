@@ -26,11 +26,15 @@ extension MountRoles.Surroundings {
             return type == S_IFDIR ? .directory : type == S_IFREG ? .file : .special
         }
         obstacleToTravel = FileArchive.obstacle(in:)
-        var resolved: [String: String] = [:]
-        resolve = { path in
-            let real: String = resolved[path] ?? FilePath.resolved(path)
-            resolved[path] = real
-            return real
+        binds = WritableBinds { path in
+            var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+            let count: Int = readlink(path, &target, target.count)
+            return count > 0
+                ? String(decoding: target[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+                : nil
+        }
+        for spec in standing {
+            if let configuration = spec.typed { binds.add(configuration, spec) }
         }
     }
 }

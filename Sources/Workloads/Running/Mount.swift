@@ -55,7 +55,8 @@ package struct Mount: Hashable, Sendable {
     package var role = Role.data
     /// The name of the volume that holds its data; empty for other roles.
     package var volume = ""
-    /// The mount's directory inside that volume, with a leading slash; empty for the whole volume.
+    /// The mount's directory inside that volume, with a leading slash; empty for the whole volume. For other roles it is the end
+    /// of the path that lies inside a writable bind.
     package var subpath = ""
     /// Nil where no directory of a host is to be taken for the data.
     package var origin: Origin?
@@ -73,6 +74,11 @@ package struct Mount: Hashable, Sendable {
     package var isNamed: Bool { if case .named = source { true } else { false } }
     /// Whether the launcher has to be told the volume, since the config doesn't name it.
     package var isRedirected: Bool { role == .data && !isNamed }
+    /// The writable bind out of which no link may lead this mount; nil for data, which is confined to its volume.
+    package var confinement: String? {
+        guard role != .data, !subpath.isEmpty, let path, path.hasSuffix(subpath) else { return nil }
+        return String(path.dropLast(subpath.count))
+    }
     /// Whether the mount keeps its workload on one host.
     package var isFixed: Bool { role == .local || role == .pinned }
 
@@ -82,7 +88,7 @@ package struct Mount: Hashable, Sendable {
         case .data: !isNamed
         case .local, .pinned, .shared, .scratch: true
         case .project: files != nil
-        case .instance, .host, .carried: false
+        case .instance, .host, .carried: confinement != nil
         }
     }
 
@@ -144,7 +150,7 @@ extension [Mount] {
 
     /// `NAME=value`; nil where the config says all.
     package var variable: String? {
-        let redirected: [Mount] = filter { $0.isRedirected || $0.files != nil }
+        let redirected: [Mount] = filter { $0.isRedirected || $0.files != nil || $0.confinement != nil }
         guard !redirected.isEmpty else { return nil }
         return "\(Self.variableName)=\(CBOR.array(redirected.map(\.item)).encoded().hex)"
     }
@@ -187,12 +193,8 @@ extension WorkloadSpec {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
-    /// Lets a version that comes back run on the present home. One from before there were roles gets those of the later version,
-    /// so that it finds data that has moved since.
-    package mutating func continueHome(of later: WorkloadSpec) {
-        placement.home = later.placement.home
-        placement.data.epoch = later.placement.data.epoch
-        placement.data.homeMachine = later.placement.data.homeMachine
+    /// Gives a spec from before there were roles those of the later version, so that it finds data that has moved since.
+    package mutating func inheritRoles(of later: WorkloadSpec) {
         guard mounts.isEmpty, let images = typed?.programImages else { return }
         mounts = later.mounts.filter { mount in
             guard let image = images.first(where: { $0.program == mount.program })?.image else {

@@ -64,6 +64,7 @@ struct DomainWorldTests {
         (.acceptsNothing, .recovers, 1),
         (.sharesUse, .startsOnNewest, 137),
         (.neverTakesOver, .forecastHolds, 1),
+        (.ignoresGroup, .oneHome, 1),
     ]
 
     @Test("a defect on purpose is noticed", arguments: planted)

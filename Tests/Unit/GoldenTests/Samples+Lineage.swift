@@ -43,6 +43,8 @@ extension Samples {
             $0.details.machine = 7
         }
         try add("lineage-status", [status], write: { $0.encoded() }, read: HostStatus.init(canonical:))
+        let later = with(HostStatus(host: "a", begun: 1)) { $0.details.generation = 1 }
+        try add("generation-status", [later], write: { $0.encoded() }, read: HostStatus.init(canonical:))
         try addMounts()
     }
 

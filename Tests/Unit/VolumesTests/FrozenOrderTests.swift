@@ -97,14 +97,4 @@ struct FrozenOrderTests {
         ]
         #expect(try WorkloadSpec(canonical: spec.encoded()) == spec && spec.version(turn: 0) == version)
     }
-
-    @Test("volumes that applied workloads tie together are one group, with the hosts that have all of them")
-    func homes() throws {
-        var homes = VolumeHomes(
-            standing: [try work("db", ["x"], on: "a")], applied: [["x", "y"], ["y", "z"], ["w"]])
-        #expect(homes.group(of: ["z"]) == ["x", "y", "z"] && homes.group(of: ["w"]) == ["w"])
-        #expect(homes.hosts(of: ["x", "y"]) == ["a"] && homes.hosts(of: ["w"]) == nil)
-        homes.note(["w"], on: "b")
-        #expect(homes.hosts(of: ["x", "w"]) == [])
-    }
 }

@@ -17,6 +17,19 @@ extension Mesh {
         let ending = try await awaited("\(archive) to be unpacked", within: .seconds(120)) { process.ended }
         try #require(ending == .exited(0), "\(archive) can't be unpacked into \(directory)")
     }
+
+    /// Unpacks release 0.3.0; the test is skipped if that isn't beside the checkout.
+    ///
+    /// - Returns: the directory of its executables.
+    func unpackThirdRelease() async throws -> String {
+        let archive = ReleasedTests.release + "/../0f5d99b9/bin.tar.xz"
+        guard FileManager.default.fileExists(atPath: archive) else {
+            try Skip.now("release 0.3.0 isn't in ../shared/released/0f5d99b9")
+        }
+        let directory = makeDirectory("released")
+        try await unpack(archive, into: directory)
+        return directory
+    }
 }
 
 extension Host {

@@ -32,7 +32,8 @@ struct HomeChoiceTests {
             directory: "/")
         spec.volumes = ["shop/data"]
         #expect(
-            try HomeChoice(VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 101)).choose(for: spec)
+            try HomeChoice(VolumeView(PlacedList(), hosts: hosts, seen: [:], now: 101)).choose(
+                for: HomeGroup([spec]))
                 == "c")
     }
 }

@@ -24,4 +24,6 @@ package enum DomainDefect: Hashable, Sendable, CaseIterable {
     case sharesUse
     /// An agent drops the job of a takeover.
     case neverTakesOver
+    /// An apply chooses the home of each service without the others.
+    case ignoresGroup
 }

@@ -4,6 +4,8 @@ package struct DomainOutcome: Sendable {
     package enum Invariant: Hashable, Sendable, CaseIterable {
         /// No two hosts write to a volume at once.
         case oneWriter
+        /// No apply gives a volume a second home.
+        case oneHome
         /// mesh never destroys the last instance of an acknowledged write.
         case keepsWrites
         /// No program starts on empty or older data while a host that answers has newer, unless a person chose it.

@@ -80,7 +80,15 @@ package struct DomainScenario: Sendable, CustomStringConvertible {
         let services: [[String]] = pick([
             [["data"]], [["data"]], [["data", "logs"]], [["data", "logs"], ["data"]],
         ])
-        specs = DomainScenario.specs(of: services, data)
+        var specs: [WorkloadSpec] = DomainScenario.specs(of: services, data)
+        // The second service may not run on the host that the first one would choose. This draws no number, so other seeds keep
+        // their histories.
+        if specs.count > 1, count > 3, [3, 5, 7].contains(seed % 10) {
+            specs[1].placement.conditions = [
+                PlacementSettings.Condition(label: "host", value: "h0", isWanted: false)
+            ]
+        }
+        self.specs = specs
         // Each seed leaves half of the kinds out, so that the others meet more often.
         let kinds: [DomainStep.Kind] =
             DomainStep.Kind.allCases.filter { !DomainStep.Kind.returns.contains($0) }

@@ -31,6 +31,17 @@ extension DomainWorld {
         }
     }
 
+    func checkHomes(after orders: [PlacementOrder.Subject], among works: [PlacedList.Work]) {
+        var after: [PlacedList.Work] = works
+        for case .run(let spec, _, _) in orders {
+            var work = PlacedList.Work(spec.workload)
+            (work.placement, work.volumes) = (spec.placement, spec.volumes)
+            after = after.filter { $0.workload != spec.workload } + [work]
+        }
+        guard VolumeSplit.all(in: works).isEmpty, let split = VolumeSplit.all(in: after).first else { return }
+        fail(.oneHome, "an apply gives \(split.volume) the homes \(split.hosts)")
+    }
+
     /// Call it after mesh has deleted or overwritten the content.
     ///
     /// - Parameter hasLineage: false for a copy that 0.2.0 has stored, which is replaced by that release's rule.

@@ -25,16 +25,18 @@ extension DomainWorld {
     /// Chooses the home of each service before any order is sent.
     func apply(from host: DomainMachine) throws {
         let view: VolumeView = view(of: host)
-        var homes = VolumeHomes(standing: host.memory.works, applied: specs.map(\.volumes))
+        var homes = VolumeHomes(standing: host.memory.works, applied: specs)
         var orders: [PlacementOrder.Subject] = []
         for var spec in specs {
             if case .run(let former, let isStopped, let turn)? = host.order(of: spec.workload)?.subject {
                 if isStopped { orders.append(.run(former, isStopped: false, turn: turn)) }
                 continue
             }
+            if defect == .ignoresGroup { homes = VolumeHomes(standing: host.memory.works, applied: [spec]) }
             try HomeChoice(view).settle(&spec, former: nil, &homes)
             orders.append(.run(spec, isStopped: false, turn: 0))
         }
+        checkHomes(after: orders, among: host.memory.works)
         for order in orders { try send(order, from: host) }
         guard !orders.isEmpty else { return }
         // As `Deployment.acceptOnlyInstance`.

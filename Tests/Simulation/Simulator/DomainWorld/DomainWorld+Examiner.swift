@@ -35,6 +35,12 @@ extension DomainWorld {
     ///
     /// - Returns: nil while the host waits for the answers of holders.
     func admit(_ spec: WorkloadSpec, on host: DomainMachine) throws -> Bool? {
+        let new: [String] = spec.volumes.filter {
+            host.system.lineages[$0]?.lineage == nil && host.data.directories[$0] == nil
+        }
+        guard new.allSatisfy({ view(of: host).mayCreate($0, in: spec.placement.data.epoch) }) else {
+            return false
+        }
         var others: [HostStatus] = statuses(on: host)
         let settled: [Lineage] = spec.volumes.compactMap { host.system.lineages[$0] }
             .filter { $0.chosenOver == nil }.compactMap(\.lineage)

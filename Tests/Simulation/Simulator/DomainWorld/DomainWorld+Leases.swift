@@ -73,6 +73,8 @@ extension DomainWorld {
     private func leaseFacts(of work: PlacedList.Work, on host: DomainMachine) -> Lease.Facts {
         let name: WorkloadName = work.workload
         var facts = Lease.Facts(term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.home))
+        facts.witnesses = Set(
+            host.memory.placer.others.filter { !work.placement.conditions.allSatisfy($0.meets) }.map(\.host))
         for other in hosts where other !== host {
             if host.memory.placer.isAlive(other.name, at: now) {
                 facts.living.insert(other.name)

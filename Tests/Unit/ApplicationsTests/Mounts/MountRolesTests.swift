@@ -157,15 +157,40 @@ struct MountRolesTests {
         }
     }
 
+    @Test(
+        "a link may lead out of a directory only if no service can write to it",
+        arguments: [
+            ("./data:/d", ["data/public": "/root"], false),
+            ("./data:/d", ["data/public": "../secret"], false),
+            ("./data:/d", ["data/public": "inner", "data/inner": "/root"], false),
+            ("./data:/d", ["data": "/mnt/big", "/mnt/big/public": "/root"], false),
+            ("./alias:/d", ["alias": "data", "data/public": "/root"], false),
+            ("./data:/d", ["data/public": "releases/5"], true), ("./data:/d", ["data": "/mnt/big"], true),
+            ("./data:/d", ["data/public": "public"], true), ("./data:/d:ro", ["data/public": "/root"], true),
+            (".:/app", ["data/public": "/root"], true),
+        ])
+    func links(outer: String, links: [String: String], isAllowed: Bool) throws {
+        var surroundings = surroundings
+        surroundings.binds = WritableBinds { links[$0] ?? links[String($0.dropFirst("/srv/u/shop/".count))] }
+        let services = [try service("app", [outer]), try service("web", ["./data/public:/www:ro"])]
+        #expect(((try? MountRoles(services, surroundings)) != nil) == isAllowed)
+    }
+
+    @Test("a bind inside a writable one is confined to it, whatever its role")
+    func confinement() throws {
+        let app = try service("app", ["./data:/d"]) { $0.data.exceptions.shared = ["./data"] }
+        let mounts = try MountRoles([app, service("web", ["./data/public:/www:ro"])], surroundings).mounts
+        #expect(mounts.map { $0[0].confinement } == [nil, "/srv/u/shop/data"] && mounts[1].variable != nil)
+    }
+
     @Test("roles are no part of a spec's version, and a version without them gets those of its successor")
     func versions() throws {
         let service = try service("db", ["/srv/db:/db"], declared: ["/data"])
-        var later = try standing(service)
-        later.placement.home = "b"
+        let later = try standing(service)
         #expect(later.version(turn: 0) == service.spec.version(turn: 0))
         #expect(try WorkloadSpec(canonical: later.encoded()) == later)
         var former = service.spec
-        former.continueHome(of: later)
-        #expect(former.mounts == later.mounts && former.volumes.count == 2 && former.placement.home == "b")
+        former.inheritRoles(of: later)
+        #expect(former.mounts == later.mounts && former.volumes.count == 2)
     }
 }

@@ -1,0 +1,62 @@
+// Finds the volumes that a change of specs leaves without the copies or backups that they have had.
+
+import Identity
+import Workloads
+
+package struct ProtectionLoss: Equatable, Sendable {
+    /// A setting that protects all volumes of a group.
+    package enum Protection: String, CaseIterable, Sendable {
+        case copies, takeover, backup
+    }
+
+    /// As `NAMESPACE/NAME`.
+    package let volume: String
+    /// The service that has had the volume.
+    package let workload: WorkloadName
+    package let protections: [Protection]
+    /// False if no service has the volume as its data any more.
+    package let isMounted: Bool
+
+    /// - Parameters:
+    ///   - current: the specs of all orders.
+    ///   - changed: the specs that are to replace some of them.
+    package static func all(from current: [WorkloadSpec], to changed: [WorkloadSpec]) -> [ProtectionLoss] {
+        let names = Set(changed.map(\.workload))
+        let before: [String: Set<Protection>] = protections(of: current)
+        let after: [String: Set<Protection>] = protections(
+            of: current.filter { !names.contains($0.workload) } + changed)
+        let namespaces = Set(names.map(\.namespace))
+        var seen: Set<String> = []
+        return current.filter { namespaces.contains($0.workload.namespace) }
+            .sorted { $0.workload < $1.workload }.flatMap { spec in
+                spec.dataVolumes.compactMap { volume -> ProtectionLoss? in
+                    let lost: Set<Protection> = (before[volume] ?? []).subtracting(after[volume] ?? [])
+                    guard !lost.isEmpty, seen.insert(volume).inserted else { return nil }
+                    return ProtectionLoss(
+                        volume: volume, workload: spec.workload,
+                        protections: Protection.allCases.filter(lost.contains),
+                        isMounted: after[volume] != nil)
+                }
+            }
+    }
+
+    private static func protections(of specs: [WorkloadSpec]) -> [String: Set<Protection>] {
+        let members: [VolumeGroup.Member] = specs.filter { !$0.volumes.isEmpty }.map { spec in
+            var member = VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
+            member.spec.placement.home = ""
+            return member
+        }
+        var found: [String: Set<Protection>] = [:]
+        for group in VolumeGroup.all(of: members) {
+            let held: [Protection] = Protection.allCases.filter { protection in
+                switch protection {
+                case .copies: group.copies > 1
+                case .takeover: group.takesOver
+                case .backup: !group.backups.isEmpty
+                }
+            }
+            for volume in group.volumes { found[volume] = Set(held) }
+        }
+        return found
+    }
+}

@@ -1,0 +1,41 @@
+// A volume whose services have different homes, and so write to different data under one name.
+//
+// Earlier releases made such splits, and two managers that apply at the same moment still can. Both halves keep running, and
+// only a person can say which data counts.
+
+import Identity
+import Workloads
+
+package struct VolumeSplit: Equatable, Sendable {
+    /// As `NAMESPACE/NAME`.
+    package let volume: String
+    /// The services that mount the volume, by their homes.
+    package let users: [String: [WorkloadName]]
+
+    package var hosts: [String] { users.keys.sorted() }
+
+    package static func all(in works: [PlacedList.Work]) -> [VolumeSplit] {
+        var users: [String: [String: [WorkloadName]]] = [:]
+        for work in works.sorted(by: { $0.workload < $1.workload }) where !work.home.isEmpty {
+            for volume in Set(work.volumes) {
+                users[volume, default: [:]][work.home, default: []].append(work.workload)
+            }
+        }
+        // mesh writes the same content into a generated volume on each host.
+        return users.filter { volume, homes in
+            homes.count > 1 && !GeneratedVolume.isName(String(volume.drop { $0 != "/" }.dropFirst()))
+        }
+        .map { VolumeSplit(volume: $0.key, users: $0.value) }.sorted { $0.volume < $1.volume }
+    }
+}
+
+extension VolumeView {
+    /// Whether this host may create a volume for an order of that epoch. If an order that is no older names another home for the
+    /// volume, a second volume of its name would result.
+    package func mayCreate(_ volume: String, in epoch: UInt64) -> Bool {
+        !list.works.contains { work in
+            !["", list.host].contains(work.home) && work.placement.data.epoch >= epoch
+                && work.volumes.contains(volume)
+        }
+    }
+}

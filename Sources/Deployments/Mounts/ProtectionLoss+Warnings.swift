@@ -1,0 +1,17 @@
+import AgentLogic
+import HostClient
+import Identity
+import Workloads
+
+extension ProtectionLoss {
+    /// A line for each volume that these specs would leave with less protection than the current orders give it.
+    package static func warnings(for changed: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
+        all(from: Array(StoredOrders.specs(in: paths).values), to: changed).map { loss in
+            "warning: \(loss.volume) loses its \(loss.protections.map(\.rawValue).joined(separator: " and ")), since "
+                + (loss.isMounted
+                    ? "no service that mounts it has that setting any more"
+                    : "it is no longer the data of \(loss.workload): its mount is gone, or belongs to each instance now")
+                + "; the data stays, see mesh volume list"
+        }
+    }
+}

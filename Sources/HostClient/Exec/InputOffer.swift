@@ -1,0 +1,104 @@
+// Standard input for a program that may not want it.
+//
+// Theory of operation
+//
+//   `while read line; do mesh exec …; done` has to keep its lines. So the first bytes are only looked at, and written into the
+//   program's pipe. They are consumed, and the rest follows, once the program has read from that pipe.
+//
+//   The descriptor itself isn't handed on, since a workload could open it again for writing.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import SystemIO
+
+package final class InputOffer {
+    /// Names the marker that precedes the reports to a `mesh` at the other end of ssh.
+    package static let markerVariable: String = "MESH_INPUT_MARKER"
+
+    /// The byte after a marker on standard error.
+    enum Report: UInt8 {
+        case supported = 0x73
+        case read = 0x72
+    }
+
+    /// The least capacity of a pipe.
+    private static let bytesMaximum: Int = 4_096
+
+    private let type: mode_t
+    private let marker: [UInt8]?
+    /// The number of bytes that were looked at; nil before that.
+    package private(set) var offered: Int?
+
+    /// Nil unless standard input is a file, a pipe or a socket.
+    package init?() {
+        var status = stat()
+        guard fstat(STDIN_FILENO, &status) == 0,
+            [S_IFREG, S_IFIFO, S_IFSOCK].contains(status.st_mode & S_IFMT)
+        else { return nil }
+        type = status.st_mode & S_IFMT
+        marker = getenv(InputOffer.markerVariable).map { InputOffer.marker(String(cString: $0)) }
+        report(.supported)
+    }
+
+    static func marker(_ token: String) -> [UInt8] { [0] + token.utf8 }
+
+    private func report(_ report: Report) {
+        if let marker { _ = FileBytes.write(marker + [report.rawValue], to: STDERR_FILENO) }
+    }
+
+    /// The first bytes, which stay in the input. Empty at its end; nil if none have arrived yet.
+    package func peek() -> [UInt8]? {
+        var buffer = [UInt8](repeating: 0, count: InputOffer.bytesMaximum)
+        var count: Int
+        switch type {
+        case S_IFREG: count = pread(STDIN_FILENO, &buffer, buffer.count, lseek(STDIN_FILENO, 0, SEEK_CUR))
+        case S_IFSOCK: count = recv(STDIN_FILENO, &buffer, buffer.count, Int32(MSG_PEEK | MSG_DONTWAIT))
+        default:
+            var ends: [Int32] = [-1, -1]
+            guard mesh_pipe(&ends) == 0 else { return nil }
+            count = mesh_pipe_duplicate(STDIN_FILENO, ends[1], UInt(buffer.count))
+            if count > 0 { count = read(ends[0], &buffer, count) }
+            let code: Int32 = errno
+            for end in ends { close(end) }
+            errno = code
+        }
+        if count < 0, errno == EAGAIN || errno == EINTR { return nil }
+        offered = max(0, count)
+        return Array(buffer.prefix(max(0, count)))
+    }
+
+    /// Consumes the offered bytes, since the program has read from them.
+    package func accept() {
+        _ = FileBytes.read(STDIN_FILENO, upTo: offered ?? 0)
+        report(.read)
+    }
+
+    /// Says that the input doesn't reach the program, unless it is empty.
+    package func warnOfLoss(on host: String) {
+        guard offered != 0, offered != nil || peek()?.isEmpty != true else { return }
+        Notices.send(
+            Table.visible(
+                "warning: the program gets no standard input, since \(host) runs an earlier release; add -i to pass it"
+            )
+                + "\n")
+    }
+}
+
+/// Notices a program's first read from a pipe. The pipe holds one page until then, so it has room again only after a read.
+package struct ReadWatch {
+    private let pipe: Int32
+
+    /// - Parameter pipe: the write end of an empty pipe.
+    package init(_ pipe: Int32) {
+        self.pipe = pipe
+        mesh_pipe_resize(pipe, 1)
+    }
+
+    /// Gives the pipe its usual capacity again if the program has read any of the bytes that were written.
+    package func noticesRead(of written: Int) -> Bool {
+        guard (0..<written).contains(Int(mesh_pipe_unread(pipe))) else { return false }
+        mesh_pipe_resize(pipe, 1 << 16)
+        return true
+    }
+}

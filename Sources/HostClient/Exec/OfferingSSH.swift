@@ -1,0 +1,75 @@
+// Runs ssh for `mesh exec` with an `InputOffer`. ssh consumes all input that it gets, so it gets a pipe instead, and the `mesh` at
+// the other end reports the program's first read by a marker on standard error.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import SystemIO
+
+package struct OfferingSSH {
+    private let offer: InputOffer
+    private let token: String = String(UInt64.random(in: 0 ... .max), radix: 16)
+    /// Error output that may be the start of a marker.
+    private var held: [UInt8] = []
+    /// False for an earlier release, which ignores the input.
+    package private(set) var isSupported: Bool = false
+
+    package init(_ offer: InputOffer) { self.offer = offer }
+
+    /// For the `mesh` at the other end.
+    package var variable: String { "\(InputOffer.markerVariable)=\(token)" }
+
+    /// - Returns: the wait status of ssh.
+    package mutating func run(_ words: [String]) throws(CommandError) -> Int32 {
+        let (input, errors) = (
+            try ProgramStreams.pipe(owner: geteuid()), try ProgramStreams.pipe(owner: geteuid())
+        )
+        let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
+            dup2(input.0, STDIN_FILENO)
+            dup2(errors.1, STDERR_FILENO)
+            ChildProcess.execute(words, environment: mesh_environment())
+        }
+        guard let child else {
+            throw CommandError("ssh can't be started: \(errorText(errno))", fix: "try again")
+        }
+        // The pipes' other ends stay open here, so that neither gives an error or an end while ssh is ending.
+        _ = fcntl(errors.0, F_SETFL, O_NONBLOCK)
+        var relay = StreamRelay(offering: offer, to: input.1, watch: nil)
+        let ending: Int32 = mesh_pidfd_open(child)
+        var hasEnded: Bool = false
+        while !hasEnded {
+            var polled: [Poll.Source] = [.input(ending), relay.reading, relay.writing, .input(errors.0)]
+            Poll.wait(for: &polled)
+            hasEnded = polled[0].isReady
+            if !hasEnded, polled[1].isReady || polled[2].isReady { relay.pass() }
+            var buffer = [UInt8](repeating: 0, count: 65_536)
+            while case let count = read(errors.0, &buffer, buffer.count), count > 0 {
+                if passErrors(buffer[..<count]) { relay.acceptOffer() }
+                if !hasEnded { break }
+            }
+        }
+        _ = FileBytes.write(held, to: STDERR_FILENO)
+        return ChildProcess.wait(for: child)
+    }
+
+    /// Writes error output without its markers.
+    ///
+    /// - Returns: whether a marker has reported the program's read.
+    private mutating func passErrors(_ bytes: ArraySlice<UInt8>) -> Bool {
+        let marker: [UInt8] = InputOffer.marker(token)
+        var (output, hasRead): ([UInt8], Bool) = ([], false)
+        for byte in bytes {
+            if held.count == marker.count, let report = InputOffer.Report(rawValue: byte) {
+                (held, isSupported, hasRead) = ([], true, hasRead || report == .read)
+            } else if held.count < marker.count, byte == marker[held.count] {
+                held.append(byte)
+            } else {
+                output += held + (byte == marker[0] ? [] : [byte])
+                held = byte == marker[0] ? [byte] : []
+            }
+        }
+        _ = FileBytes.write(output, to: STDERR_FILENO)
+        return hasRead
+    }
+}

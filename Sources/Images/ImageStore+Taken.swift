@@ -1,0 +1,35 @@
+// Images that were taken from docker. Each stays with its service, since another image of that name may not read the service's
+// data. The next pull, build or import of the name ends that.
+
+import HostClient
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+extension ImageStore {
+    /// Has a line `NAMESPACE/NAME DIGEST` for each service.
+    func takenFile(_ name: ImageName) -> String { paths.imageFile(name) + ".taken" }
+
+    /// By the services' names.
+    func takenDigests(of name: ImageName) -> [String: String] {
+        let rows: [[Substring]] = (FileBytes.text(takenFile(name)) ?? "").split(separator: "\n").map {
+            $0.split(separator: " ")
+        }
+        return Dictionary(rows.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
+    }
+
+    package func takenImage(_ name: ImageName, for workload: WorkloadName) -> StoredImage? {
+        takenDigests(of: name)[workload.description].flatMap { image(name, digest: $0) }
+    }
+
+    package func noteTaken(_ image: StoredImage, as name: ImageName, for workload: WorkloadName)
+        throws(CommandError)
+    {
+        let digests: [String: String] = takenDigests(of: name).merging([workload.description: image.digest]) {
+            $1
+        }
+        let lines: [String] = digests.map { "\($0) \($1)\n" }.sorted()
+        try KeyFiles.replace(takenFile(name), Array(lines.joined().utf8))
+    }
+}

@@ -1,0 +1,76 @@
+// `mesh volume accept VOLUME --on HOST`: all services of a `VolumeSplit` go on with that host's data.
+//
+// Their orders get a later epoch, so each other home sets its volume aside, as any former home does.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Placement
+import SystemIO
+import Workloads
+
+package enum SplitEnd {
+    private static let timeoutMilliseconds: Int = 60_000
+
+    package static func run(_ split: VolumeSplit, on host: String, _ hosts: DomainHosts) throws {
+        let group: VolumeGroup = try joined(split, hosts)
+        try refuse(group, of: split, on: host, hosts)
+        try group.rehome(on: host, hosts)
+        // The home may hold its volumes back for a copy of the other half, which the person has just decided against.
+        let deadline: Int = monotonicMilliseconds() + timeoutMilliseconds
+        try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
+            let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
+            return try HeldVolume(among: group.volumes, home: host, hosts) != nil
+                || details?.record(of: split.volume)?.epoch ?? 0 > group.epoch
+                || group.members.allSatisfy(\.isStopped)
+        }
+        if try HeldVolume(among: group.volumes, home: host, hosts) != nil {
+            try VolumeRecovery.accept(group, .held, on: host, hosts.runner.paths)
+        }
+    }
+
+    /// All services that volumes tie to the split, whatever their homes are.
+    package static func joined(_ split: VolumeSplit, _ hosts: DomainHosts) throws(CommandError) -> VolumeGroup
+    {
+        var rest: [VolumeGroup] = try hosts.groups()
+        var members: [VolumeGroup.Member] = []
+        var volumes: Set<String> = [split.volume]
+        while let index = rest.firstIndex(where: { !volumes.isDisjoint(with: $0.volumes) }) {
+            volumes.formUnion(rest[index].volumes)
+            members += rest.remove(at: index).members
+        }
+        return VolumeGroup(members: members)
+    }
+
+    private static func refuse(
+        _ group: VolumeGroup, of split: VolumeSplit, on host: String, _ hosts: DomainHosts
+    ) throws(CommandError) {
+        let view: VolumeView = try hosts.volumeView()
+        guard split.hosts.contains(host), view.isAlive(host), let status = view.status(of: host) else {
+            throw CommandError(
+                "\(host) is no home of \(split.volume), or doesn't answer; nothing was changed",
+                fix: "name one of \(split.hosts.joined(separator: ", ")) that answers")
+        }
+        for spec in group.members.map(\.spec) where spec.placement.home != host {
+            guard hosts.mayOperate(spec.workload), HomeGroup([spec]).fits(status),
+                !spec.mounts.contains(where: \.isFixed)
+            else {
+                throw CommandError(
+                    "\(spec.workload) may not move to \(host); nothing was changed",
+                    fix: "let it run on both hosts in its file, apply that, and repeat this command")
+            }
+        }
+        func has(_ status: HostStatus, _ volume: String) -> Bool {
+            status.details.lineages?[volume]?.isMade ?? (status.details.record(of: volume) != nil)
+        }
+        for volume in group.dataVolumes where !has(status, volume) {
+            guard let other = view.hosts.first(where: { has($0.hostStatus, volume) })?.hostStatus.host else {
+                continue
+            }
+            throw CommandError(
+                "\(volume) is on \(other), and not on \(host); nothing was changed",
+                fix: "stop its services, type mesh volume backup \(volume) FILE on \(other), and"
+                    + " mesh volume restore \(volume) FILE on \(host)")
+        }
+    }
+}

@@ -1,0 +1,84 @@
+import Testing
+
+@Suite("A volume has one home", .scheduled(.long))
+struct OneHomeTests {
+    private static func file(one: String = "", two: String = "") -> String {
+        func service(_ hosts: String) -> String {
+            "{\(DataHosts.idle), volumes: ['data:/data']\(hosts.isEmpty ? "" : ", x-mesh: {hosts: [\(hosts)]}")}"
+        }
+        return "services:\n  one: \(service(one))\n  two: \(service(two))\nvolumes: {data: {}}"
+    }
+
+    @Test("services that share a volume get a host that suits all of them, or none starts")
+    func group() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            try a.mesh.write("name: q\n" + Self.file(one: "a", two: "b"), to: "other.yaml")
+            let refused = try await site.outcome(a, ["apply", "other.yaml"])
+            #expect(!refused.isSuccess && refused.error.contains("q/one, q/two share q/data"), "\(refused)")
+            #expect(try await !site.outcome(a, ["ps"]).output.contains("q/"))
+
+            try await site.apply(Self.file(two: "b"), on: a)
+            try await site.inside("one", "echo row >/data/rows", from: a)
+            #expect(try await site.inside("two", "busybox cat /data/rows || true", from: a) == "row")
+        }
+    }
+
+    @Test("a split that 0.3.0 has made keeps running, fails mesh check, and ends without a loss")
+    func split() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            for host in hosts { try await host.install(try await host.mesh.unpackThirdRelease()) }
+            let site = try await DataHosts(hosts)
+            try await site.apply(Self.file(one: "a", two: "b"), on: a)
+            for name in ["one", "two"] { try await site.inside(name, "echo \(name) >/data/rows", from: a) }
+            try await a.upgrade()
+            try await site.awaitAll()
+            let warned = try await site.shell(a, "echo kept | { mesh exec p/two busybox cat 2>&1; cat; }")
+            #expect(warned.contains("add -i") && warned.hasSuffix("\nkept"), "\(warned)")
+            try await b.upgrade()
+            try await site.awaitAll()
+
+            let checked = try await site.outcome(a, ["check"])
+            #expect(
+                !checked.isSuccess && checked.output.contains("mesh volume accept p/data --on"), "\(checked)")
+            #expect(try await !site.outcome(a, ["volume", "accept", "p/data", "--on", "b"]).isSuccess)
+            #expect(try await site.apply(Self.file(), on: a).contains("several homes"))
+            try await site.type(a, "volume", "accept", "p/data", "--on", "b")
+            #expect(try await site.inside("one", "busybox cat /data/rows", from: a) == "two")
+            try await eventually("a to set its data aside", within: DataHosts.slow) {
+                site.rowsAside(on: a) == ["one\n"]
+            }
+            #expect(try await site.outcome(a, ["check"]).isSuccess)
+        }
+    }
+
+    @Test("on another host, mesh exec passes its input, mesh run is never stale, and no link brings a file")
+    func elsewhere() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            try await site.shell(a, "mkdir data; touch data/app.conf; echo key >\(a.mesh.state)/marker")
+            let file = """
+                services:
+                  db: {\(DataHosts.idle), environment: ['TAG=${TAG:-1}'], volumes: ['rows:/data'], x-mesh: {hosts: [b]}}
+                  app: {\(DataHosts.idle), volumes: ['./data:/data']}
+                  web: {\(DataHosts.idle), volumes: ['./data/app.conf:/app.conf:ro']}
+                volumes: {rows: {}}
+                """
+            try await site.apply(file, on: a)
+            let input = try await a.start(["sh", "-ec", ProjectShell.inputScript("p/db")], as: "sh").outcome()
+            #expect(input.line == ProjectShell.inputOutput, "\(input)")
+
+            #expect(try await site.shell(a, "mesh run db sh -c 'echo $TAG'") == "1")
+            let stale = try await a.start(
+                ["mesh", "run", "db", "busybox", "true"], as: "run", environment: ["TAG": "2"]
+            ).outcome()
+            #expect(stale.ending == .exited(125) && stale.error.contains("variables"), "\(stale)")
+
+            try await site.inside("app", "busybox ln -sf \(a.mesh.state)/marker /data/app.conf", from: a)
+            #expect(try await site.outcome(a, ["apply"]).ending == .exited(2))
+            #expect(
+                try await site.outcome(a, ["exec", "p/web", "busybox", "cat", "/app.conf"]).line != "key")
+        }
+    }
+}

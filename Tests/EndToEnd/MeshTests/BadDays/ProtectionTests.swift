@@ -1,0 +1,103 @@
+import Foundation
+import Glibc
+import Testing
+
+@Suite("Protection never ends silently", .scheduled(.long))
+struct ProtectionTests {
+    private static let copied = "x-mesh: {copies: 2}\nvolumes: {data: {}}\nservices:\n  "
+
+    @Test("a version that returns gets the home of its data, by a fallback and by mesh rollback")
+    func rollback() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            let script =
+                "image: box, stop_signal: SIGKILL, command: [sh, -c, '[ -d /db ] && exec busybox sleep infinity']"
+            try await site.apply(Self.copied + "db: {\(script), volumes: ['data:/db']}", on: a)
+            try await site.inside("db", "echo row >/db/rows", from: a)
+
+            try a.mesh.write("name: p\n" + Self.copied + "db: {\(script)}", to: "compose.yaml")
+            let failed = try await site.outcome(a, ["apply"])
+            #expect(
+                !failed.isSuccess && failed.error.contains("warning: p/data loses its copies"), "\(failed)")
+            #expect(try await site.inside("db", "busybox cat /db/rows", from: a) == "row")
+            try await site.copy("db", from: a)
+
+            try await site.apply(Self.copied + "db: {\(DataHosts.idle)}", on: a)
+            try await site.type(a, "rollback", "p/db")
+            #expect(try await site.inside("db", "busybox cat /db/rows", from: a) == "row")
+            try await site.copy("db", from: a)
+            #expect(try await site.type(a, "rollback", "p/db").contains("p/data loses its copies"))
+        }
+    }
+
+    @Test("replicas that end an image volume's copies are reported, by the apply and by the forecast")
+    func replicas() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, site) = (hosts[0], try await DataHosts(hosts))
+            try await site.apply(Self.copied + "web: {\(DataHosts.declaring)}", on: a)
+            let applied = try await site.apply(
+                Self.copied + "web: {\(DataHosts.declaring), deploy: {replicas: 2}}", on: a)
+            #expect(applied.contains("warning: p/web_data loses its copies"), "\(applied)")
+            let lines = try JSON(parsing: try await site.outcome(a, ["check", "--json"]).output)["forecast"]
+                .list
+            #expect(
+                !lines.isEmpty && lines.allSatisfy { $0["text"].text?.contains("/data") == true }, "\(lines)")
+            try await site.type(a, "rollback", "p/web")
+            try await site.copy("web", from: a)
+        }
+    }
+
+    @Test("a host that can't give files their owners holds no copy")
+    func owners() async throws {
+        try await LocalNetwork.with("a", "d") { hosts in
+            let (a, d) = (hosts[0], try await hosts[1].operated(by: try #require(Person(uid: 65_534))))
+            let site = try await DataHosts([a, d])
+            try await site.shell(a, "mkdir data; echo row >data/rows; chown 999 data/rows")
+            try await site.apply(Self.copied + "db: {\(DataHosts.idle), volumes: ['./data:/db']}", on: a)
+            let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
+            let refused = try await site.outcome(a, ["volume", "copy", volume])
+            #expect(!refused.isSuccess && refused.error.contains("up to 999:0"), "\(refused)")
+            #expect(try await site.forecast(losing: a, on: a)["p/db"]?["state"].text == "bad")
+            #expect(try await !site.outcome(a, ["volume", "move", volume, "d"]).isSuccess)
+
+            try await site.inside("db", "busybox chown 0 /db/rows", from: a)
+            try await site.copy("db", from: a)
+        }
+    }
+
+    @Test("a clean shutdown of the home copies the last writes, also those of the program's exit")
+    func shutdown() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b, site) = (hosts[0], hosts[1], try await DataHosts(hosts))
+            let script = "trap \"echo last >>/db/rows; exit\" TERM; busybox sleep infinity & wait"
+            try await site.shell(a, "mkdir data; touch data/rows")
+            try await site.apply(
+                Self.copied + "db: {image: box, command: [sh, -c, '\(script)'], volumes: ['./data:/db']}",
+                on: a)
+
+            // The runner is replaced by one that takes itself for a unit of a system that is stopping.
+            for process in await a.processes()
+            where ProcessFile.read("/proc/\(process)/cmdline").contains("runner\0--detach") {
+                kill(process, SIGTERM)
+                try await eventually("the runner to end") {
+                    ProcessFile.read("/proc/\(process)/cmdline").isEmpty
+                }
+            }
+            try a.mesh.write("#!/bin/sh\necho stopping\n", to: "stub/systemctl", mode: 0o755)
+            let runner = try a.start(
+                ["sh", "-c", "INVOCATION_ID=1 PATH=\(a.mesh.work)/stub:$PATH exec mesh-runner"], as: "runner")
+            try await eventually("the runner to listen") {
+                ProcessFile.read("/proc/\(runner.process.pid)/net/unix").contains("/runner.sock")
+            }
+            try await site.awaitAll()
+            try await site.copy("db", from: a)
+            try await site.inside("db", "echo upload >>/db/rows", from: a)
+            #expect(try await runner.end().isSuccess)
+            await a.stopHard()
+
+            _ = try await site.screen(b, with: "--off")
+            try await site.type(b, "hosts", "drain", "a", "--off", "--yes")
+            #expect(try await site.inside("db", "busybox cat /db/rows", from: b) == "upload\nlast")
+        }
+    }
+}
