@@ -6,7 +6,13 @@ import Workloads
 extension ProtectionLoss {
     /// A line for each volume that these specs would leave with less protection than the current orders give it.
     package static func warnings(for changed: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
-        all(from: Array(StoredOrders.specs(in: paths).values), to: changed).map { loss in
+        let namespaces = Set(changed.map(\.workload.namespace))
+        let current: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
+            namespaces.contains($0.workload.namespace)
+        }
+        // Forming the groups of a large project takes time.
+        guard current.contains(where: \.placement.data.isProtected) else { return [] }
+        return all(from: current, to: changed).map { loss in
             "warning: \(loss.volume) loses its \(loss.protections.map(\.rawValue).joined(separator: " and ")), since "
                 + (loss.isMounted
                     ? "no service that mounts it has that setting any more"

@@ -65,8 +65,29 @@ struct ProtectionTests {
         }
     }
 
-    @Test("a clean shutdown of the home copies the last writes, also those of the program's exit")
-    func shutdown() async throws {
+    @Test("a copy that 0.3.0 has taken, and that its host can't unpack, doesn't count after the upgrade")
+    func earlierCopy() async throws {
+        try await LocalNetwork.with("a", "d") { hosts in
+            let (a, d) = (hosts[0], try await hosts[1].operated(by: try #require(Person(uid: 65_534))))
+            try await d.install(try await a.mesh.unpackThirdRelease())
+            let site = try await DataHosts([a, d])
+            try await site.shell(a, "mkdir data; echo row >data/rows; chown 999 data/rows")
+            try await site.apply(Self.copied + "db: {\(DataHosts.idle), volumes: ['./data:/db']}", on: a)
+            try await site.copy("db", from: a)
+            try await d.upgrade()
+            let volume = try #require(try await site.volume(of: "db", a)["volume"].text)
+            try await eventually("the forecast to name the copy's fault", within: DataHosts.slow) {
+                _ = try await site.outcome(a, ["volume", "copy", volume])
+                let line = try await site.forecast(losing: a, on: a)["p/db"]
+                return line?["outcome"].text == "blocked" && line?["state"].text == "bad"
+            }
+        }
+    }
+
+    @Test(
+        "a clean shutdown of the home copies the last writes, also those of the program's exit",
+        arguments: [false, true])
+    func shutdown(isCutOff: Bool) async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b, site) = (hosts[0], hosts[1], try await DataHosts(hosts))
             let script = "trap \"echo last >>/db/rows; exit\" TERM; busybox sleep infinity & wait"
@@ -92,7 +113,10 @@ struct ProtectionTests {
             try await site.awaitAll()
             try await site.copy("db", from: a)
             try await site.inside("db", "echo upload >>/db/rows", from: a)
-            #expect(try await runner.end().isSuccess)
+            if isCutOff { try await b.cutOff() }
+            let ended = try await runner.end()
+            #expect(ended.isSuccess && ended.error.contains("not all copies") == isCutOff, "\(ended)")
+            guard !isCutOff else { return }
             await a.stopHard()
 
             _ = try await site.screen(b, with: "--off")
