@@ -216,6 +216,7 @@ let productTargets: [Target] = [
 let testTargets: [Target] = [
     support("Support/SeededInput", []),
     support("Support/ProgramFiles", []),
+    support("Support/Corpus", []),
 
     tests("Unit/TidyTests", []),
     tests("Unit/WorkloadsTests", ["Identity", "Primitives", "SeededInput", "Workloads"]),
@@ -242,18 +243,21 @@ let testTargets: [Target] = [
         ["Identity", "Placement", "Primitives", "Runner", "SeededInput", "SystemIO", "Workloads"]),
     tests(
         "Unit/ApplicationsTests",
-        ["Applications", "Identity", "Primitives", "SeededInput", "SidecarProtocol", "Workloads", yams]),
+        [
+            "Applications", "Corpus", "Identity", "Primitives", "SeededInput", "SidecarProtocol", "Workloads",
+            yams,
+        ]),
     tests(
         "Unit/SidecarProtocolTests",
         [
-            "CSodium", "Identity", "NodeLogic", "Overlay", "Primitives", "SeededInput", "SidecarLogic",
-            "SidecarProtocol", "Workloads",
+            "CSodium", "Corpus", "Identity", "NodeLogic", "Overlay", "Primitives", "SeededInput",
+            "SidecarLogic", "SidecarProtocol", "Workloads",
         ], exclude: ["Transcripts"]),
     tests(
         "Unit/MeshCommandTests",
         [
-            "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient",
-            "HostSupport",
+            "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Corpus", "Deployments",
+            "HostClient", "HostSupport",
             "Identity", "Images", "Inspection", "Launcher", "MeshCommand", "Placement", "Primitives",
             "SeededInput",
             "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Workloads", argumentParser,
@@ -269,8 +273,8 @@ let testTargets: [Target] = [
     tests(
         "Simulation/SimulationTests",
         [
-            "Identity", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol", "Simulator",
-            "Workloads",
+            "Corpus", "Identity", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol",
+            "Simulator", "Workloads",
         ]),
     tests(
         "Simulation/PlacementTests",

@@ -259,8 +259,7 @@ struct ManagerTests {
 
     // MARK: Domains of an earlier release
 
-    private static let release = ReleasedTests.release + "/../d400dae/bin.tar.xz"
-    private static let hasRelease = FileManager.default.fileExists(atPath: release)
+    private static let release = FormerRelease.version1.archive
 
     /// - Returns: the name of the first host.
     private func foundByRelease(_ hosts: [Host]) async throws -> String {
@@ -292,7 +291,7 @@ struct ManagerTests {
 
     @Test(
         "a domain of an earlier release is upgraded, loses its first host, and is saved by two commands",
-        .enabled(if: hasRelease, "no release is there: name its folder in MESH_RELEASED"))
+        .needs(.version1))
     func standby() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]
@@ -322,7 +321,7 @@ struct ManagerTests {
 
     @Test(
         "a first host is lost before the upgrade, and a person confirms the takeover on each other host",
-        .enabled(if: hasRelease, "no release is there: name its folder in MESH_RELEASED"))
+        .needs(.version1))
     func confirmed() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let b = hosts[1]
@@ -360,8 +359,7 @@ struct ManagerTests {
 
     @Test(
         "hosts of both releases keep their flows when the first host is removed, and follow the other manager",
-        .enabled(
-            if: hasRelease && ReleasedTests.isThere, "no release is there: name its folder in MESH_RELEASED"))
+        .needs(.version1, .firstBuild))
     func mixed() async throws {
         try await LocalNetwork.with("a", "b", "c", "d") { hosts in
             let a = hosts[0]
@@ -369,7 +367,7 @@ struct ManagerTests {
             let c = hosts[2]
             let d = hosts[3]
             var directories: [String: String] = [:]
-            for (host, archive) in [(c, Self.release), (d, ReleasedTests.release + "/bin.tar.xz")] {
+            for (host, archive) in [(c, Self.release), (d, FormerRelease.firstBuild.archive)] {
                 let directory = host.mesh.makeDirectory("released")
                 try await host.mesh.unpack(archive, into: directory)
                 directories[host.name] = directory

@@ -18,31 +18,23 @@ extension Mesh {
         try #require(ending == .exited(0), "\(archive) can't be unpacked into \(directory)")
     }
 
-    /// Unpacks release 0.3.0; the test is skipped if that isn't beside the checkout.
+    /// Unpacks a release's executables. The test is skipped if they are missing.
     ///
-    /// - Returns: the directory of its executables.
-    func unpackThirdRelease() async throws -> String {
-        let archive = ReleasedTests.release + "/../0f5d99b9/bin.tar.xz"
-        guard FileManager.default.fileExists(atPath: archive) else {
-            try Skip.now("release 0.3.0 isn't in ../shared/released/0f5d99b9")
-        }
+    /// - Returns: their directory.
+    func unpack(_ release: FormerRelease) async throws -> String {
+        if let reason = release.skipReason { try Skip.now(reason) }
         let directory = makeDirectory("released")
-        try await unpack(archive, into: directory)
+        try await unpack(release.archive, into: directory)
         return directory
     }
+
+    /// Unpacks release 0.3.0, and returns the directory of its executables.
+    func unpackThirdRelease() async throws -> String { try await unpack(.version3) }
 }
 
 extension Host {
-    /// Installs release 0.2.0 in the place of this build; the test is skipped where that isn't beside the checkout.
-    func installSecondRelease() async throws {
-        let archive = ReleasedTests.release + "/../c648c7a7/bin.tar.xz"
-        guard FileManager.default.fileExists(atPath: archive) else {
-            try Skip.now("release 0.2.0 isn't in ../shared/released/c648c7a7")
-        }
-        let directory = mesh.makeDirectory("released")
-        try await mesh.unpack(archive, into: directory)
-        try await install(directory)
-    }
+    /// Installs release 0.2.0 in the place of this build. The test is skipped if that release is missing.
+    func installSecondRelease() async throws { try await install(try await mesh.unpack(.version2)) }
 
     /// Each file takes the place of the former one at once, as a package's does.
     func install(_ directory: String, names: [String] = Executables.names) async throws {

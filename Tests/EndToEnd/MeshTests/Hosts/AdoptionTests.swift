@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Work of the last release", .scheduled(.long))
 struct AdoptionTests {
-    private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
+    private static let archive = FormerRelease.version1.archive
 
     private static func project(_ word: String) -> String {
         """
@@ -27,7 +27,7 @@ struct AdoptionTests {
 
     @Test(
         "alone and in a domain, where a host of the release follows the changes of this build",
-        .enabled(if: FileManager.default.fileExists(atPath: archive), "no release is there"),
+        .needs(.version1),
         arguments: [1, 2])
     func adopts(count: Int) async throws {
         try await LocalNetwork.with(Array(["a", "b"].prefix(count))) { hosts in

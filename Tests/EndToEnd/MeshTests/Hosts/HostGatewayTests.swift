@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.scheduled(.medium))
 struct HostGatewayTests {
-    private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
+    private static let archive = FormerRelease.version1.archive
 
     /// Holds the program, which every host may have to run.
     private let share: String
@@ -137,7 +137,7 @@ struct HostGatewayTests {
 
     @Test(
         "ports of the last release stay open over an upgrade, and its hosts open those of this build",
-        .enabled(if: FileManager.default.fileExists(atPath: archive), "no release is there"))
+        .needs(.version1))
     func released() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let a = hosts[0]

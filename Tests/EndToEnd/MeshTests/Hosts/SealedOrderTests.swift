@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Sealed orders", .scheduled(.busy))
 struct SealedOrderTests {
-    private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
+    private static let archive = FormerRelease.version1.archive
 
     /// Prints `SECRET PLACE` for each find in a directory, and in the processes whose executables lie there.
     private static let searcher = """
@@ -130,7 +130,7 @@ struct SealedOrderTests {
 
     @Test(
         "a host of the release that joins later gets work, and a guest that joins after its upgrade gets no secret",
-        .enabled(if: FileManager.default.fileExists(atPath: archive), "no release is there"))
+        .needs(.version1))
     func released() async throws {
         try await LocalNetwork.with("a", "b", "g", "o") { hosts in
             let a = hosts[0]

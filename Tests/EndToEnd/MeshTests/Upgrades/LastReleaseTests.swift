@@ -4,11 +4,9 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(
-    "From 0.1.0", .scheduled(.busy),
-    .enabled(if: access(ReleasedTests.release + "/../d400dae", F_OK) == 0, "no release is there"))
+@Suite("From 0.1.0", .scheduled(.busy), .needs(.version1))
 struct LastReleaseTests {
-    private static let release = ReleasedTests.release + "/../d400dae"
+    private static let release = FormerRelease.version1.directory
 
     /// - Returns: the directory.
     private func unpack(_ archive: String, in mesh: Mesh) async throws -> String {
@@ -65,8 +63,7 @@ struct LastReleaseTests {
 
     @Test(
         "its state directory opens whole: both kinds of state, the policy, the records and the applied workloads",
-        .enabled(if: access(release + "/state.tar.xz", F_OK) == 0, "no release is there with its saved state")
-    )
+        .needsSavedState(of: .version1))
     func stateDirectory() async throws {
         try Skip.unlessInstalled("redis-cli")
         try await LocalNetwork.with("a") { hosts in

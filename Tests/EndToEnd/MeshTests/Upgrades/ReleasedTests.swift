@@ -9,24 +9,15 @@ import Testing
 
 @Suite(.scheduled(.medium))
 struct ReleasedTests {
-    /// `MESH_RELEASED`, or `shared/released/0e2c0e2` beside the checkout.
-    static let release: String = {
-        if let directory = ProcessInfo.processInfo.environment["MESH_RELEASED"] { return directory }
-        return URL(filePath: #filePath).deletingLastPathComponent()
-            .appending(path: "../../../../../shared/released/0e2c0e2").standardized.path(
-                percentEncoded: false)
-    }()
-    static let isThere = FileManager.default.fileExists(atPath: release + "/bin.tar.xz")
+    private static let release = FormerRelease.firstBuild.directory
 
     @Test(
         "a state directory of the release opens whole: data, policy, trust and records",
-        .enabled(
-            if: FileManager.default.fileExists(atPath: release + "/state.tar.xz"),
-            "no release is there with its saved state"))
+        .needsSavedState(of: .firstBuild))
     func state() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
-            try await mesh.unpack(Self.release + "/state.tar.xz", into: mesh.directory + "/released")
+            try await mesh.unpack(FormerRelease.firstBuild.savedState, into: mesh.directory + "/released")
             let moved = try await mesh.host(
                 "sh", "-c", "rm -rf \(mesh.state); mv \(mesh.directory)/released/state \(mesh.state)")
             #expect(moved.isSuccess, "\(moved)")
@@ -45,12 +36,12 @@ struct ReleasedTests {
 
     @Test(
         "a launcher of the release can't start a state's process, so this build's sidecar keeps the state itself",
-        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+        .needs(.firstBuild))
     func stateInSidecar() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
             let old = mesh.directory + "/released"
-            try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try await mesh.unpack(FormerRelease.firstBuild.archive, into: old)
             let script = """
                 redis-cli -h state.mesh set key kept
                 until [ -e replaced ]; do sleep 0.1; done
@@ -78,13 +69,13 @@ struct ReleasedTests {
 
     @Test(
         "workloads of the release and of this build call each other, by one node",
-        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"),
+        .needs(.firstBuild),
         arguments: Setting.pairs)
     func calls(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("nginx", "curl")
             let old = mesh.directory + "/released"
-            try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try await mesh.unpack(FormerRelease.firstBuild.archive, into: old)
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
             let caller = try await mesh.start(
                 [
@@ -112,13 +103,13 @@ struct ReleasedTests {
 
     @Test(
         "a sidecar of the release calls one behind a router, through a relay of this build",
-        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+        .needs(.firstBuild))
     func relayed() async throws {
         try await Internet.with("keepsPorts", "firewall") { net in
             let callee = net.hosts[1]
             let caller = net.hosts[2]
             let old = caller.mesh.directory + "/released"
-            try await caller.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try await caller.mesh.unpack(FormerRelease.firstBuild.archive, into: old)
             try callee.mesh.write("from behind\n", to: "www/index.html")
             let web = try callee.launch(
                 "web", ["--serve", "8080", "--accept", "client"],
@@ -134,13 +125,13 @@ struct ReleasedTests {
 
     @Test(
         "hosts of the release and of this build meet, and call each other",
-        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+        .needs(.firstBuild))
     func hosts() async throws {
         try await Row.with("a", "b") { hosts in
             let new = hosts[0]
             let other = hosts[1]
             let old = other.mesh.directory + "/released"
-            try await other.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try await other.mesh.unpack(FormerRelease.firstBuild.archive, into: old)
             try new.meet("listen: \"10.77.0.1:7400\"\ndiscover: [hosts, lan]\n")
             try other.meet("listen: [\"10.77.0.2:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
             let curl = ["curl", "-sS", "-m", "15"]
@@ -169,7 +160,7 @@ struct ReleasedTests {
 
     @Test(
         "a host of the release doesn't say what it listens to, and hears and passes on all the same",
-        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"),
+        .needs(.firstBuild),
         arguments: ["b", "c"])
     func row(older: String) async throws {
         try await Row.with("a", "b", "c") { hosts in
@@ -177,7 +168,7 @@ struct ReleasedTests {
             let b = hosts[1]
             let c = hosts[2]
             let old = a.mesh.directory + "/released"
-            try await a.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try await a.mesh.unpack(FormerRelease.firstBuild.archive, into: old)
             for host in hosts { try await host.receive(old) }
             func launch(_ host: Host, _ name: String, _ options: [String], _ command: [String]) throws
                 -> Running

@@ -1,3 +1,4 @@
+import Corpus
 import Foundation
 import Simulator
 import Testing
@@ -7,17 +8,7 @@ import Testing
 struct LinearizabilityTests {
     typealias History<State: Hashable, Action> = [Linearizability<State, Action>.Operation]
 
-    /// `shared/corpus/linearizability` beside any directory above this file; nil where there is none.
-    private static let corpus: URL? = {
-        var directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        while directory.path != "/" {
-            let corpus = directory.appendingPathComponent("shared/corpus/linearizability")
-            if FileManager.default.fileExists(atPath: corpus.path) { return corpus }
-            directory.deleteLastPathComponent()
-        }
-        print("SKIPPED: known histories: shared/corpus/linearizability isn't beside the project")
-        return nil
-    }()
+    private static let corpus: URL? = Corpus.find("linearizability", for: "known histories")
 
     private static func lines(_ file: String) throws -> [Substring] {
         guard let corpus else { return [] }

@@ -1,3 +1,4 @@
+import Corpus
 import Foundation
 import Testing
 
@@ -30,25 +31,10 @@ struct ManifestTableTests {
         }
     }
 
-    /// `shared/corpus/manifests` beside any directory above this file.
-    private static var corpus: [URL] {
-        var directory = URL(filePath: #filePath).deletingLastPathComponent()
-        while directory.path != "/" {
-            let place = directory.appending(path: "shared/corpus/manifests")
-            if let names = try? FileManager.default.contentsOfDirectory(atPath: place.path) {
-                return names.filter { $0.hasSuffix(".yaml") }.sorted().map { place.appending(path: $0) }
-            }
-            directory = directory.deletingLastPathComponent()
-        }
-        return []
-    }
-
     @Test("nineteen of twenty published workloads can be applied, or are refused for a reason that holds")
     func published() throws {
-        let files = ManifestTableTests.corpus
-        guard !files.isEmpty else {
-            return print("SKIPPED: published manifests: shared/corpus/manifests isn't beside the project")
-        }
+        let files = Corpus.yamlFiles(in: "manifests", for: "published manifests")
+        guard !files.isEmpty else { return }
         var count = 0
         var refused = [String]()
         for file in files {

@@ -1,4 +1,5 @@
 import Applications
+import Corpus
 import Foundation
 import Testing
 
@@ -8,19 +9,7 @@ import Testing
 /// Real files, read where they lie.
 @Suite("Real compose files")
 struct ComposeCorpusTests {
-    /// `shared/corpus/compose` beside any directory above this file; empty where there is none.
-    static let files: [String] = {
-        var directory = URL(filePath: #filePath).deletingLastPathComponent()
-        while directory.path != "/" {
-            let corpus = directory.appending(path: "shared/corpus/compose")
-            if let paths = try? FileManager.default.subpathsOfDirectory(atPath: corpus.path) {
-                return paths.filter { $0.hasSuffix(".yaml") }.sorted().map { corpus.appending(path: $0).path }
-            }
-            directory = directory.deletingLastPathComponent()
-        }
-        print("SKIPPED: real compose files: shared/corpus/compose isn't beside the project")
-        return []
-    }()
+    static let files: [String] = Corpus.yamlFiles(in: "compose", for: "real compose files").map { $0.path }
 
     static func plan(
         _ path: String, variables: [String: String] = [:], read: ((String) -> [UInt8]?)? = nil

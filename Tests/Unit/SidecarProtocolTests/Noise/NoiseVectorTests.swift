@@ -1,17 +1,11 @@
+import Corpus
 import Foundation
 import SidecarProtocol
 import Testing
 
 @Suite struct NoiseVectorTests {
-    /// `shared/corpus/noise` beside any directory above this file; nil where there is none.
-    private static func corpus(_ file: String) -> String? {
-        var directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        while directory.path != "/" {
-            let path = directory.appendingPathComponent("shared/corpus/noise/\(file)").path
-            if FileManager.default.isReadableFile(atPath: path) { return path }
-            directory.deleteLastPathComponent()
-        }
-        return nil
+    private static func corpus(_ name: String) -> String? {
+        Corpus.find("noise/\(name).txt", for: "noise vectors of \(name)")?.path
     }
 
     private static func report(_ name: String, _ vectors: [NoiseVector]) {
@@ -24,10 +18,7 @@ import Testing
         "every applicable vector of the corpus gives its bytes, both ways",
         arguments: [("cacophony", 177), ("snow", 153)])
     func corpusVectors(name: String, expected: Int) throws {
-        guard let path = Self.corpus("\(name).txt") else {
-            print("SKIPPED: noise vectors of \(name): shared/corpus/noise isn't beside the project")
-            return
-        }
+        guard let path = Self.corpus(name) else { return }
         let vectors = try NoiseVector.json(path)
         #expect(vectors.count == expected * AEADTests.ciphers.count)
         for vector in vectors { #expect(try vector.mismatches() == []) }
@@ -55,7 +46,7 @@ import Testing
 
     @Test("a vector with one wrong bit fails, so that these tests can")
     func canFail() throws {
-        guard let path = Self.corpus("cacophony.txt") else { return }
+        guard let path = Self.corpus("cacophony") else { return }
         let vector = try #require(
             try NoiseVector.json(path).first { $0.protocolName == "Noise_XK_25519_ChaChaPoly_SHA256" })
         #expect(try vector.mismatches() == [])
