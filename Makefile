@@ -62,6 +62,7 @@ fmt:
 	@$(SWIFT) format --in-place --parallel --recursive $(OURS)
 
 lint:
+	@Scripts/lint
 	@$(SWIFT) format lint --strict --parallel --recursive $(OURS)
 
 # What `make build` left; root is needed only where PREFIX is root's.

@@ -88,7 +88,7 @@ def parse_row(line: str) -> Row:
     if len(values) != len(COLUMNS) or not all(values):
         raise TableError(f"a row needs {len(COLUMNS)} cells, none of them empty: {line}")
     choices = {}
-    for (column, known), value in zip(CHOICES.items(), values):
+    for (column, known), value in zip(CHOICES.items(), values[: len(CHOICES)], strict=True):
         words = set() if value == "any" else {word.strip() for word in value.split(",")}
         if not words <= known:
             raise TableError(f"the column '{column}' takes any, or some of {', '.join(sorted(known))}: {line}")

@@ -134,7 +134,7 @@ class Trial:
             action()
         except TrialError as error:
             self.problems.append(str(error))
-        except Exception:  # noqa: BLE001
+        except Exception:
             # A defect of the test has to fail the case, instead of ending one thread unnoticed.
             self.problems.append(traceback.format_exc())
 
