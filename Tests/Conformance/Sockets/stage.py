@@ -20,8 +20,14 @@ RELEASE_COMMIT = "0f5d99b9"
 
 
 def release_archive() -> Path:
-    first = os.environ.get("MESH_RELEASED") or CHECKOUT.parent / "shared/released/0e2c0e2"
-    return Path(first).parent / RELEASE_COMMIT / "bin.tar.xz"
+    return Path(os.environ["MESH_RELEASES"], RELEASE_COMMIT, "bin.tar.xz").absolute()
+
+
+def release_skip_reason() -> str | None:
+    advice = "Scripts/build-releases builds the former releases"
+    if not os.environ.get("MESH_RELEASES"):
+        return f"MESH_RELEASES isn't set; {advice}"
+    return None if release_archive().exists() else f"MESH_RELEASES has no {release_archive()}; {advice}"
 
 
 def fill(stage: Path, executables: Path, cases: list[Case]) -> None:

@@ -9,7 +9,8 @@ from world import Failure, run
 
 PROJECT = os.path.realpath(os.path.dirname(os.path.abspath(__file__)) + "/../../..")
 BIN = os.path.realpath(os.environ.get("MESH_BIN", PROJECT + "/.build/debug"))
-RELEASED = os.environ.get("MESH_RELEASED", PROJECT + "/../shared/released/0e2c0e2") + "/../d400dae/bin.tar.xz"
+RELEASES = os.environ.get("MESH_RELEASES")
+RELEASED = os.path.abspath(f"{RELEASES}/d400dae/bin.tar.xz") if RELEASES else ""
 
 
 def make_packages(folder):
