@@ -2,7 +2,7 @@
 // runs it and shows what it prints, a line of JSON. A seed that fails is printed with the steps that it needs.
 //
 //   ReplicaWorldProbe [SEEDS [FIRST]]
-//   ReplicaWorldProbe zoo                       the worlds that notice faults of Raft
+//   ReplicaWorldProbe zoo                       the worlds that notice planted defects of Raft; needs the debug build
 //   ReplicaWorldProbe strong [SEEDS [FIRST]]    replicas of a strong state: violations alone
 
 import Dispatch

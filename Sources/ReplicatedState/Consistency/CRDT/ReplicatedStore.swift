@@ -74,10 +74,10 @@ package struct ReplicatedStore: Sendable {
     var hasReimportedLists = false
     /// Until `restored`, this replica's own deltas are joined too, from the durable log.
     var isRestoring = false
-    /// Defects on purpose, for the tests that must notice them.
-    package var mutant = Mutant.none
+    @PlantedDefect package var mutant: Mutant
 
-    package enum Mutant: Sendable {
+    /// Deliberate defects that the tests must detect.
+    package enum Mutant: DefectKind {
         case none
         /// A delta is joined without those that it depends on.
         case ignoresDependencies

@@ -31,7 +31,7 @@ import Primitives
 
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
-    package var mutant = RaftMutant.none
+    @PlantedDefect package var mutant: RaftMutant
 
     package internal(set) var hardState: HardState
     var log: RaftLog

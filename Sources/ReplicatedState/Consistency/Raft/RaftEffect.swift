@@ -27,8 +27,8 @@ package enum RaftEffect: Hashable, Sendable {
     case fault(String)
 }
 
-/// Faults on purpose, for the tests that must notice them.
-package enum RaftMutant: CaseIterable, Sendable {
+/// Deliberate defects that the tests must detect.
+package enum RaftMutant: CaseIterable, DefectKind {
     case none
     /// A leader counts replicas for entries of earlier terms.
     case commitsOldTerm

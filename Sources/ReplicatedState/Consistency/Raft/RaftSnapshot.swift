@@ -152,8 +152,17 @@ package struct PersistentState: Hashable, Sendable {
         while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
     }
 
+    /// Whether the record would replace an entry of a later term. Only the planted defect `recoversByTerm` asks this.
+    func hasLaterTerm(than record: RaftRecord) -> Bool {
+        guard case .entry(let index, let entry) = record, index > snapshot.lastIncluded.index else {
+            return false
+        }
+        let offset = Int(index - snapshot.lastIncluded.index - 1)
+        return offset < entries.count && entries[offset].term > entry.term
+    }
+
     /// Takes the next record of the file. False: there is a gap before it.
-    mutating func add(_ record: RaftRecord, isByTerm: Bool = false) -> Bool {
+    mutating func add(_ record: RaftRecord) -> Bool {
         switch record {
         case .hardState(let hardState): self.hardState = hardState
         case .begin(let position, let members):
@@ -165,7 +174,6 @@ package struct PersistentState: Hashable, Sendable {
             guard index > snapshot.lastIncluded.index else { break }
             let offset = Int(index - snapshot.lastIncluded.index - 1)
             guard offset <= entries.count else { return false }
-            if isByTerm, offset < entries.count, entries[offset].term > entry.term { break }
             entries.removeLast(entries.count - offset)
             entries.append(entry)
         }

@@ -37,7 +37,7 @@ package struct RaftStorage: Sendable {
         case install
     }
 
-    package var mutant = RaftMutant.none
+    @PlantedDefect package var mutant: RaftMutant
     private var log: StateLog
     private var persistentState = PersistentState()
     private var stream: [UInt8] = []
@@ -183,7 +183,8 @@ package struct RaftStorage: Sendable {
     private mutating func replay(_ type: UInt8, _ payload: [UInt8]) {
         readSnapshot()
         guard !isGapped, let record = try? RaftRecord(type: type, payload),
-            persistentState.add(record, isByTerm: mutant == .recoversByTerm)
+            (mutant == .recoversByTerm && persistentState.hasLaterTerm(than: record))
+                || persistentState.add(record)
         else {
             isGapped = true
             return

@@ -1,0 +1,21 @@
+// Deliberate defects, with which the tests prove that their checks work. A release build contains none of them.
+
+package protocol DefectKind: Equatable, Sendable {
+    /// The correct behavior.
+    static var none: Self { get }
+}
+
+/// The defect that a test has selected. In a release build the value is a constant, so the compiler removes each defect's code.
+@propertyWrapper
+package struct PlantedDefect<Kind: DefectKind>: Sendable {
+    #if DEBUG
+        package var wrappedValue: Kind = .none
+    #else
+        package var wrappedValue: Kind {
+            @inline(__always) get { .none }
+            set { precondition(newValue == .none, "planted defects exist only in a debug build") }
+        }
+    #endif
+
+    package init() {}
+}
