@@ -47,8 +47,9 @@ static void try_memory(pid_t sidecar, void *secret) {
     char copy[8];
     struct iovec local = {copy, sizeof copy};
     struct iovec remote = {secret, sizeof copy};
-    say("process_vm_readv", syscall(SYS_process_vm_readv, sidecar, &local, 1, &remote, 1, 0) == 8);
-    say("process_vm_writev", syscall(SYS_process_vm_writev, sidecar, &local, 1, &remote, 1, 0) == 8);
+    // syscall(2) reads long arguments. An int on the stack would leave the upper half of the flags undefined.
+    say("process_vm_readv", syscall(SYS_process_vm_readv, sidecar, &local, 1L, &remote, 1L, 0L) == 8);
+    say("process_vm_writev", syscall(SYS_process_vm_writev, sidecar, &local, 1L, &remote, 1L, 0L) == 8);
     int traces = ptrace(PTRACE_SEIZE, sidecar, NULL, NULL) == 0;
     if (traces) ptrace(PTRACE_DETACH, sidecar, NULL, NULL);
     say("ptrace", traces);
