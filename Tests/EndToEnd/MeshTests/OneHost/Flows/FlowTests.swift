@@ -37,11 +37,7 @@ struct FlowTests {
             let server = try mesh.peer(Peer.resets)
             try await server.listens(on: 7000)
             let client = try await mesh.ask(Peer.meetsTheEnd, "wait")
-            withKnownIssue("libslirp turns a reset into an end", isIntermittent: true) {
-                #expect(client.line == "reset", "\(client)")
-            } when: {
-                setting.datapath == .slirp
-            }
+            #expect(client.line == "reset", "\(client)")
             let (caller, callee) = try await mesh.closedFlow(from: "client", to: "server")
             #expect(caller["reason"].text == "workload-reset")
             #expect(callee["reason"].text == "workload-reset")

@@ -58,11 +58,7 @@ struct ToolTests {
             let sum = report["end"]["sum"]
             let sent = sum["packets"].number ?? 0
             let lost = sum["lost_packets"].number ?? 0
-            withKnownIssue("the first datagram or its answer is lost", isIntermittent: true) {
-                #expect(sent > 100 && lost * 10 < sent, "\(report)")
-            } when: {
-                setting.datapath == .slirp
-            }
+            #expect(sent > 100 && lost * 10 < sent, "\(report)")
         }
     }
 
