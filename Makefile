@@ -10,7 +10,7 @@ DESTDIR ?=
 SWIFT   := Scripts/swift
 OURS    := Package.swift Sources Tests
 
-.PHONY: demo preview check test test-all test-rest test-walks test-long build bench fuzz fmt lint install uninstall deb release clean
+.PHONY: demo preview check test test-all test-rest test-long build bench fuzz fmt lint install uninstall deb release clean
 
 demo: build
 	@Scripts/set-up demo
@@ -33,12 +33,9 @@ test:
 test-all:
 	@Scripts/test all
 
-# `make test-all` is `make test` and these two. CI leaves out the long walks.
+# `make test-all` is `make test` and this.
 test-rest:
 	@Scripts/test rest
-
-test-walks:
-	@Scripts/test walks
 
 test-long:
 	@Scripts/test long

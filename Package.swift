@@ -1,24 +1,29 @@
 // swift-tools-version: 6.3
 import PackageDescription
 
+/// `Scripts/build-debug` sets this variable for the optimized build of the tests. That build has SwiftPM's release configuration,
+/// which is the only way to optimize the packages. Our own modules remain debug code, and only the busy ones are optimized.
+let isOptimizedTestBuild: Bool = Context.environment["MESH_BUILD_FOR_TESTS"] == "1"
+
 /// Settings of every target of our own: warnings are errors, language mode 6.
-let common: [SwiftSetting] = [
-    .treatAllWarnings(as: .error),
-    .enableUpcomingFeature("ExistentialAny"),
-    .enableUpcomingFeature("MemberImportVisibility"),
-]
+let common: [SwiftSetting] =
+    [
+        .treatAllWarnings(as: .error),
+        .enableUpcomingFeature("ExistentialAny"),
+        .enableUpcomingFeature("MemberImportVisibility"),
+    ] + (isOptimizedTestBuild ? [.define("DEBUG"), .unsafeFlags(["-Onone"])] : [])
 
-/// Optimizes a module in a debug build, and keeps its assertions. `Scripts/build-debug` has the flags that all modules share.
-let optimized: [SwiftSetting] = [
-    .unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))
-]
+/// For the modules in which simulations, fuzzers and end-to-end tests spend more time than their optimization takes.
+let busy: [SwiftSetting] = isOptimizedTestBuild ? [.unsafeFlags(["-O"])] : []
 
-/// For the modules in which simulations and fuzzers spend their time. Only MESH_BUILD_OPTIMIZED=1 optimizes them.
-let simulated: [SwiftSetting] = Context.environment["MESH_BUILD_OPTIMIZED"] == "1" ? optimized : []
+/// Optimizes a module in every debug build, and keeps its assertions.
+let optimized: [SwiftSetting] =
+    busy + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
 /// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
 /// of a connection passes these modules, so they are optimized for size. Without optimization `mesh logs` takes several times as long.
-let small: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+let small: [SwiftSetting] =
+    isOptimizedTestBuild ? [] : [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
 /// For what runs beside each workload. One call into the standard library's string processing links all of its regular
 /// expressions, whose tables every process then relocates. `Primitives/Search.swift` has the searches.
@@ -50,7 +55,7 @@ let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
 /// A module of the pure core: state machines without I/O.
-func pure(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = simulated) -> Target {
+func pure(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = busy) -> Target {
     .target(name: name, dependencies: imports, swiftSettings: common + lean + settings)
 }
 
@@ -60,8 +65,8 @@ func shell(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSet
 }
 
 /// A module that only the `mesh` executable links.
-func command(_ name: String, _ imports: [Target.Dependency]) -> Target {
-    .target(name: name, dependencies: imports, swiftSettings: common + small)
+func command(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = []) -> Target {
+    .target(name: name, dependencies: imports, swiftSettings: common + small + settings)
 }
 
 /// An executable of the product: a main of a few lines.
@@ -83,7 +88,7 @@ func tests(_ path: String, _ imports: [Target.Dependency], exclude: [String] = [
 func support(_ path: String, _ imports: [Target.Dependency]) -> Target {
     .target(
         name: lastComponent(of: path), dependencies: imports, path: "Tests/" + path,
-        swiftSettings: common + simulated)
+        swiftSettings: common + busy)
 }
 
 /// A program that a test or a benchmark starts.
@@ -114,22 +119,22 @@ let productTargets: [Target] = [
     pure("NodeLogic", ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("ReplicatedState", ["Primitives"]),
     pure("Rendezvous", ["Primitives"]),
-    pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], simulated + small),
-    pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], simulated + small),
+    pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], busy + small),
+    pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], busy + small),
 
-    shell("SystemIO", ["CLinuxShims", "Identity", "Primitives"]),
+    shell("SystemIO", ["CLinuxShims", "Identity", "Primitives"], busy),
     shell(
         "Transport",
         [
             "CLinuxShims", "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Workloads", logging,
             nioCore, nioHTTP, nioPosix,
-        ]),
+        ], busy),
     shell(
         "Sidecar",
         [
             "CLinuxShims", "CLua", "CSlirp", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
             "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore, nioPosix,
-        ]),
+        ], busy),
     shell("StateFiles", ["ReplicatedState"], small),
     shell(
         "Node",
@@ -141,11 +146,12 @@ let productTargets: [Target] = [
     shell(
         "Runner",
         ["CLinuxShims", "Identity", "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads"],
-        small),
+        busy + small),
 
     command("Applications", ["Identity", "Primitives", "Workloads"]),
     command(
-        "HostSupport", ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"]),
+        "HostSupport", ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
+        busy),
     command(
         "ConfigFiles",
         ["HostSupport", "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Workloads", yams]),
@@ -217,6 +223,8 @@ let testTargets: [Target] = [
     support("Support/SeededInput", []),
     support("Support/ProgramFiles", []),
     support("Support/Corpus", []),
+    support("Support/Histories", []),
+    .executableTarget(name: "EnterHost", path: "Tests/Support/EnterHost"),
 
     tests("Unit/TidyTests", []),
     tests("Unit/WorkloadsTests", ["Identity", "Primitives", "SeededInput", "Workloads"]),
@@ -266,14 +274,16 @@ let testTargets: [Target] = [
     support(
         "Simulation/Simulator",
         [
-            "AgentLogic", "Identity", "NodeLogic", "Overlay", "Placement", "Primitives", "ReplicatedState",
+            "AgentLogic", "Histories", "Identity", "NodeLogic", "Overlay", "Placement", "Primitives",
+            "ReplicatedState",
             "SidecarLogic",
             "SidecarProtocol", "Workloads",
         ]),
     tests(
         "Simulation/SimulationTests",
         [
-            "Corpus", "Identity", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol",
+            "Corpus", "Histories", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
+            "SidecarProtocol",
             "Simulator", "Workloads",
         ]),
     tests(
@@ -325,8 +335,9 @@ let testTargets: [Target] = [
     .target(
         name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
 
+    // This target takes longest to compile. It imports no module of the product, so that it can start first.
     tests(
-        "EndToEnd/MeshTests", ["ProgramFiles", "Simulator"],
+        "EndToEnd/MeshTests", ["EnterHost", "Histories", "ProgramFiles"],
         exclude: [
             "OneHost/Control/otlp-collector.py", "OneHost/Control/browse.py",
             "OneHost/Datapaths/probe-client.py",

@@ -1,6 +1,7 @@
 # Runs the parts of Scripts/test, and records their results in the directory $results for Scripts/test-summary:
 #
 #   times      a line for each part, which ends with FAILED where it failed
+#   costs      a line for each measured test: its processor time, its elapsed time and its name
 #   counts     lines of "PASSED FAILED"
 #   failures   the names of failed tests; `reasons` has their first issues
 #   skips      a line for each skip, with its reason
@@ -9,8 +10,8 @@
 
 # The commands of the current lane begin with these words.
 priority=()
-# The process of the second lane.
-lane=""
+# The processes of the other lanes.
+lanes=()
 
 end_tree() {
     local pid children
@@ -26,37 +27,55 @@ count() { echo "$1 $2" >>"$results/counts"; }
 
 # part NAME FUNCTION ARGUMENT…: runs the function with $log set, and records its time and its skips.
 part() {
-    local name=$1 begun=$SECONDS code=0 log
+    local name=$1 begun=$SECONDS code=0 log processor
     shift
     log=$results/$(printf %s "$name" | tr -cs 'A-Za-z0-9' -).log
     : >"$log"
+    : >"$log.times"
     printf '\n== %s\n' "$name"
     "$@" || code=$?
     # Tests and scripts print the first form. Swift Testing prints the second for `.enabled(if:)`.
     sed -nE 's/.*SKIPPED: //p; s/^[^[:alnum:]]*Test (".*"|[^ ]+) skipped(: "(.*)"|\.)$/\1: \3/p' "$log" >>"$results/skips"
-    [ ${#priority[@]} = 0 ] || name+=" (beside)"
-    printf '%6d s  %-46s %s\n' $((SECONDS - begun)) "$name" "$([ $code = 0 ] || echo FAILED)" >>"$results/times"
+    [ ${#priority[@]} = 0 ] || name+=" (when idle)"
+    sed -nE 's/.*TIME: ([0-9.]+) s processor, ([0-9.]+) s elapsed: /\1 \2 /p' "$log" "$log.times" >>"$results/costs"
+    processor=$(awk '/^TOTAL: / { sum += $2 } END { if (sum) printf "%d s", sum }' "$log.times")
+    rm "$log.times"
+    printf '%6d s  %9s  %-46s %s\n' $((SECONDS - begun)) "$processor" "$name" "$([ $code = 0 ] || echo FAILED)" >>"$results/times"
     return "$code"
 }
 
-# beside FUNCTION: runs it in the second lane, which gets a processor only while the first one waits. `collect` shows its output.
-beside() {
-    (
-        priority=(Scripts/when-idle)
-        "$1"
-        exit 0
-    ) >"$scratch/beside" 2>&1 &
-    lane=$!
+# alongside FUNCTION: runs it in a lane of its own. `collect` waits for all such lanes, and shows their output.
+alongside() {
+    ("$@"; exit 0) >"$scratch/lane-${#lanes[@]}" 2>&1 &
+    lanes+=($!)
+}
+
+# when_idle FUNCTION: its commands get a processor only while the other lanes wait.
+when_idle() {
+    local priority=(Scripts/when-idle)
+    "$1"
 }
 
 collect() {
-    wait "$lane" || echo "          the second lane FAILED" >>"$results/times"
-    lane=""
-    cat "$scratch/beside"
+    local index
+    for index in "${!lanes[@]}"; do
+        wait "${lanes[index]}" || echo "          a lane FAILED" >>"$results/times"
+        cat "$scratch/lane-$index"
+    done
+    lanes=()
 }
 
-# logged COMMAND…: runs it at the lane's priority, and adds its output to the part's log.
-logged() { "${priority[@]}" "$@" 2>&1 | tee -a "$log"; }
+# measured [--each-test] COMMAND…: runs it at the lane's priority. With MESH_TEST_MEASURE=1 its processor time is recorded.
+measured() {
+    local meter=(Scripts/measure)
+    [ "$1" != --each-test ] || { meter+=("$1") && shift; }
+    meter+=("$log.times")
+    [ "${MESH_TEST_MEASURE:-}" = 1 ] || meter=()
+    "${meter[@]}" "${priority[@]}" "$@"
+}
+
+# logged COMMAND…: also adds its output to the part's log.
+logged() { measured "$@" 2>&1 | tee -a "$log"; }
 
 # counted NAME COMMAND…: also adds up what its line `NAME: N passed, N failed` says.
 counted() {
@@ -76,11 +95,13 @@ test_names() {
     sed -nE "/^[^[:alnum:]]*Test (run|case) /d; s/ with [0-9]+ test cases? / /; s/^[^[:alnum:]]*Test (\".*\"|[^ ]+) $1.*/\1/p" "$log"
 }
 
-# swift_tests OPTION…: runs tests once, by the options of Scripts/run-tests, and adds up what Swift Testing says of them.
+# swift_tests [--scheduled] OPTION…: runs tests once, by the options of Scripts/run-tests, and adds up what Swift Testing says of them.
+# Scheduled tests take turns and measure themselves.
 swift_tests() {
-    local code=0 total failed skipped
+    local code=0 total failed skipped meter=(--each-test)
+    [ "$1" != --scheduled ] || { meter=() && shift; }
     # The tests' own output is buffered, and would arrive in the middle of Swift Testing's lines.
-    "${priority[@]}" Scripts/run-tests "$@" 2>&1 >"$log.out" | sed -uE 's/\x1b\[[0-9;]*m//g' | tee -a "$log" |
+    measured "${meter[@]}" Scripts/run-tests "$@" 2>&1 >"$log.out" | sed -uE 's/\x1b\[[0-9;]*m//g' | tee -a "$log" |
         sed -uE '/^[^[:alnum:]]*(Test|Suite) .* started\.$/d' || code=$?
     tee -a "$log" <"$log.out"
     rm "$log.out"

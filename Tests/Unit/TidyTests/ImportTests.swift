@@ -71,7 +71,8 @@ struct ImportTests {
         (
             "Tests/Simulation/Simulator/",
             messages.union([
-                "AgentLogic", "NodeLogic", "Overlay", "Placement", "ReplicatedState", "SidecarLogic",
+                "AgentLogic", "Histories", "NodeLogic", "Overlay", "Placement", "ReplicatedState",
+                "SidecarLogic",
             ])
         ),
     ]

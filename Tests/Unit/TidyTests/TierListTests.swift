@@ -6,7 +6,7 @@ import Testing
 struct TierListTests {
     @Test(
         "each line names a test that exists",
-        arguments: ["Tests/EndToEnd/main-promises", "Tests/EndToEnd/long-walks", "Tests/slow-tests"])
+        arguments: ["Tests/EndToEnd/main-promises", "Tests/slow-tests"])
     func namesExist(list: String) throws {
         let lines: [Substring] = try #require(SourceTree.text(of: list)).split(separator: "\n")
         var filesBySuite: [Substring: [SourceTree.File]] = [:]

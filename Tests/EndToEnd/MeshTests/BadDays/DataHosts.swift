@@ -20,8 +20,7 @@ struct DataHosts {
         let plain = try await maker.make("box", ["sh", "busybox"])
         let declaring = try await maker.make("vol", ["sh", "busybox"], config: ["config.volume=/data"])
         for host in hosts {
-            try await type(host, "image", "import", host.receive(plain), "box")
-            try await type(host, "image", "import", host.receive(declaring), "vol")
+            try await host.provideImages(["box": plain, "vol": declaring])
             if savesDisks { newDisks[host.name] = try await host.saveDisk() }
         }
         guard hosts.count > 1 else { return }

@@ -101,8 +101,8 @@ struct DataTests {
             done
             cp \(Self.postgres)/lib/{plpgsql,dict_snowball}.so .\(Self.postgres)/lib/
             cp -rL /usr/share/postgresql/\(Installed.postgresVersion) usr/share/postgresql/; mkdir usr/share/zoneinfo
-            cp \(try mesh.write(Self.database, to: "database")) database
-            cp \(try mesh.write(Self.page, to: "page", mode: 0o755)) srv/cgi-bin/shop
+            \(ImageMaker.file("database", Self.database))
+            \(ImageMaker.file("srv/cgi-bin/shop", Self.page)); chmod 755 srv/cgi-bin/shop
             """
         return try await ImageMaker(mesh: mesh).make("shop", ["sh", "cat", "busybox"] + programs, more: more)
     }

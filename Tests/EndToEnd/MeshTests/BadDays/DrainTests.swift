@@ -57,7 +57,7 @@ struct DrainTests {
 
     @Test(
         "an image's volume that is scratch is set aside and listed after a drain, a lost host's return and a removal",
-        arguments: Starter.allCases)
+        arguments: Effort.cases(Starter.ordinary, long: .root))
     func imageVolume(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", as: starter) { hosts in
             let a = hosts[0]

@@ -41,7 +41,7 @@ struct ProjectFilesTests {
 
     @Test(
         "the first host burns with the only checkout, and the screen of another leads to pages, data and files",
-        arguments: [Starter.root, .ordinary])
+        arguments: Effort.cases(Starter.ordinary, long: .root))
     func burnt(starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in
             let (a, b) = (hosts[0], hosts[1])

@@ -169,7 +169,7 @@ struct SafeguardTests {
 
     @Test(
         "an inviting host takes part though the first apply is typed on its guest, and a bundle is written where it says",
-        arguments: Starter.allCases)
+        arguments: Effort.cases(Starter.ordinary, long: .root))
     func firstApplyOnGuest(_ starter: Starter) async throws {
         try await LocalNetwork.with("a", "b", as: starter) { hosts in
             let a = hosts[0]

@@ -7,7 +7,7 @@ import Testing
 struct ShopTests {
     @Test(
         "through apply, invite, apply again, restarts, a drain and a reboot of all, and restic reads both backups",
-        arguments: Starter.allCases, [false, true])
+        arguments: Effort.cases(Starter.ordinary, long: .root), Effort.cases(true, long: false))
     func walk(_ starter: Starter, isFromRelease: Bool) async throws {
         try Skip.unlessInstalled("restic", "redis-server", "redis-cli")
         try await LocalNetwork.with("a", "b", "c", as: starter) { hosts in

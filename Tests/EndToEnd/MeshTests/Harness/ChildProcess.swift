@@ -54,6 +54,15 @@ final class ChildProcess: Sendable {
 
     /// - Parameter words: the program's path or name, looked up on the environment's PATH, and its arguments.
     init(_ words: [String], environment: [String: String], directory: String, streams: Streams) throws {
+        let start: @Sendable () throws -> pid_t = {
+            try ChildProcess.spawn(words, environment: environment, directory: directory, streams: streams)
+        }
+        pid = try Turn.current?.meter?.measure(start) ?? start()
+    }
+
+    private static func spawn(
+        _ words: [String], environment: [String: String], directory: String, streams: Streams
+    ) throws -> pid_t {
         // env(1) enters the directory, and becomes the program.
         let words = ["/usr/bin/env", "-C", directory] + words
         var actions = posix_spawn_file_actions_t()
@@ -102,7 +111,7 @@ final class ChildProcess: Sendable {
             throw HarnessError(
                 "\(words.joined(separator: " ")) can't be started: \(String(cString: strerror(code)))")
         }
-        pid = started
+        return started
     }
 
     /// How it ended, or nil while it runs.

@@ -9,4 +9,9 @@ enum Effort {
     static func cases<Case>(_ usual: Case, long others: Case...) -> [Case] {
         isLong ? [usual] + others : [usual]
     }
+
+    /// The settings of an expensive test whose subject doesn't depend on the setting. Only a long run takes all of them.
+    static func first<Case>(_ count: Int = 1, of cases: [Case]) -> [Case] {
+        isLong ? cases : Array(cases.prefix(count))
+    }
 }

@@ -12,20 +12,21 @@ enum Executables {
     static let directory: Result<String, HarnessError> = {
         if let directory = ProcessInfo.processInfo.environment["MESH_TEST_BIN"] { return .success(directory) }
         do {
-            return .success(try stage(from: besideTests()))
+            return .success(try stage(from: besideTests("mesh-launch")))
         } catch {
             return .failure(HarnessError("the executables can't be staged: \(error)"))
         }
     }()
 
-    private static func besideTests() throws -> String {
+    /// The directory in which SwiftPM has put this program.
+    static func besideTests(_ program: String) throws -> String {
         let arguments = CommandLine.arguments
         var candidates = [URL(filePath: CommandLine.arguments[0]).deletingLastPathComponent().path]
         if let option = arguments.firstIndex(of: "--test-bundle-path"), option + 1 < arguments.count {
             candidates.insert(URL(filePath: arguments[option + 1]).deletingLastPathComponent().path, at: 0)
         }
-        for directory in candidates where access(directory + "/mesh-launch", X_OK) == 0 { return directory }
-        throw HarnessError("there is no mesh-launch in \(candidates); build, or set MESH_TEST_BIN")
+        for directory in candidates where access("\(directory)/\(program)", X_OK) == 0 { return directory }
+        throw HarnessError("there is no \(program) in \(candidates); run: Scripts/build-debug EndToEnd")
     }
 
     private static func stage(from built: String) throws -> String {
@@ -47,8 +48,7 @@ enum Executables {
     static func link(into own: String) throws {
         let directory = try directory.get()
         try copies.withLock { copies in
-            for name in try FileManager.default.contentsOfDirectory(atPath: directory) {
-                guard names.contains(name) || name.contains(".so") else { continue }
+            for name in names {
                 var source = "\(directory)/\(name)"
                 if launched.contains(name) {
                     source = try freeCopy(of: source, among: &copies[name, default: []])

@@ -10,15 +10,14 @@ extension Host {
     /// Holds the host's own directories.
     private var disk: String { mesh.directory + "/disk" }
 
-    var entryScript: String { mesh.directory + "/enter" }
-
     /// Where the test finds a path of this host, such as `/srv/shop`.
     func outside(_ path: String) -> String { path.hasPrefix(mesh.directory + "/") ? path : disk + path }
 
-    func makeDisk() throws {
+    /// - Returns: the arguments of EnterHost that mount the disk.
+    func makeDisk() throws -> [String] {
         let checkout = URL(filePath: #filePath).appending(path: "../../../../..").standardized
-        let releases = checkout.appending(path: "../shared").standardized
-        let needed: [String] = [mesh.directory, try NetworkShare.root.get(), checkout.path, releases.path]
+        let releases: [String] = FormerRelease.root.map { [$0] } ?? []
+        let needed: [String] = [mesh.directory, try NetworkShare.root.get(), checkout.path] + releases
         let kept = needed.filter { path in
             access(path, F_OK) == 0 && Host.ownDirectories.contains { path.hasPrefix($0 + "/") }
         }
@@ -26,15 +25,9 @@ extension Host {
             try FileManager.default.createDirectory(atPath: disk + path, withIntermediateDirectories: true)
         }
         for path in Host.ownDirectories { chmod(disk + path, 0o1777) }
-        // `ip netns exec` has made a mount namespace. /tmp comes last, since it hides the sources of the others.
-        let mounts =
-            kept.map { ($0, disk + $0) }
-            + Host.ownDirectories.filter { access($0, F_OK) == 0 }.map { (disk + $0, $0) }
-        let lines =
-            ["set -e", "path=$PATH PATH=\(Installed.searchPath)", "hostname '\(name)'"]
-            + mounts.map { "mount -n --rbind '\($0)' '\($1)'" }
-            + ["cd \"$PWD\"", "PATH=$path", "unset OLDPWD", "exec \"$@\"\n"]
-        try mesh.write(lines.joined(separator: "\n"), to: entryScript)
+        // /tmp comes last, since it hides the sources of the others.
+        return kept.flatMap { [$0, disk + $0] }
+            + Host.ownDirectories.filter { access($0, F_OK) == 0 }.flatMap { [disk + $0, $0] }
     }
 
     /// Writes a file into /srv. A program of the host begins in its file's directory, and so needs one that all hosts have.

@@ -12,12 +12,14 @@ struct Host {
     let mesh: Mesh
     /// The ordinary user who types its commands; nil for root.
     private(set) var user: Person?
+    /// The command that gives a program this host's name and disk.
+    private var enter: [String] = []
 
     init(_ name: String, _ root: Person) async throws {
         self.name = name
         mesh = try Mesh(name: name, person: root, datapath: .veth)
         network = mesh.directory.split(separator: "/").last! + "-\(name)"
-        try makeDisk()
+        enter = try [Executables.besideTests("EnterHost") + "/EnterHost", name] + makeDisk() + ["--"]
         try await ip("netns", "add", network)
         try await ip("-n", network, "link", "set", "lo", "up")
     }
@@ -38,7 +40,7 @@ struct Host {
     /// The prefix that runs a command on this host.
     var entry: [String] {
         let login = user.map { ["setpriv", "--reuid", $0.name, "--regid", "\($0.gid)", "--init-groups"] }
-        return ["ip", "netns", "exec", network, "unshare", "--uts", "/bin/sh", entryScript] + (login ?? [])
+        return ["ip", "netns", "exec", network] + enter + (login ?? [])
     }
 
     func start(_ words: [String], as name: String, environment: [String: String] = [:]) throws -> Running {

@@ -15,10 +15,10 @@ struct Leftovers {
 
     /// Waits a while for everything to be gone; records an issue for what isn't, and ends it.
     func check() async {
-        let deadline = ContinuousClock.now + timeout
+        let start = ContinuousClock.now
         var found = all()
-        while !found.isEmpty, ContinuousClock.now < deadline {
-            try? await Task.sleep(for: .milliseconds(20))
+        while !found.isEmpty, ContinuousClock.now < start + timeout {
+            try? await Task.sleep(for: pause(afterPollOf: .milliseconds(25), waited: .now - start))
             found = all()
         }
         guard !found.isEmpty else { return }

@@ -60,12 +60,14 @@ enum ProcessFile {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return "" }
         defer { close(descriptor) }
-        var bytes: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 1 << 16)
+        // Unoptimized code fills an array byte by byte, which would take longer than the reading.
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 16, alignment: 1)
+        defer { buffer.deallocate() }
+        var bytes = Data()
         while true {
-            let count = Glibc.read(descriptor, &buffer, buffer.count)
+            let count = Glibc.read(descriptor, buffer.baseAddress, buffer.count)
             guard count > 0 else { return String(decoding: bytes, as: UTF8.self) }
-            bytes += buffer[..<count]
+            bytes.append(buffer.baseAddress!.assumingMemoryBound(to: UInt8.self), count: count)
         }
     }
 }
@@ -73,9 +75,12 @@ enum ProcessFile {
 enum Link {
     /// Where a symbolic link leads, also one of /proc, whose length is told wrong.
     static func target(of path: String) -> String? {
-        var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
-        let count = readlink(path, &buffer, buffer.count)
-        return count > 0 ? String(decoding: buffer[..<count], as: UTF8.self) : nil
+        let buffer = UnsafeMutablePointer<CChar>.allocate(capacity: Int(PATH_MAX) + 1)
+        defer { buffer.deallocate() }
+        let count = readlink(path, buffer, Int(PATH_MAX))
+        guard count > 0 else { return nil }
+        buffer[count] = 0
+        return String(cString: buffer)
     }
 }
 

@@ -54,7 +54,9 @@ final class Turn: Sendable {
         var start: ContinuousClock.Instant?
         /// The turn's number in the scheduler.
         var number: Int?
+        var meter: ProcessorMeter?
         var hasFailed = false
+        var occurrences: [String: Int] = [:]
     }
 
     let schedule: Scheduled
@@ -75,9 +77,20 @@ final class Turn: Sendable {
         guard turn.state.withLock({ $0.number == nil }) else { return turn }
         turn.state.withLock { $0.start = nil }
         let number = await Scheduler.shared.enter(turn.schedule.demand, hosts: hosts)
-        turn.state.withLock { $0.number = number }
+        turn.state.withLock { ($0.number, $0.meter) = (number, ProcessorMeter()) }
         turn.startClock()
         return turn
+    }
+
+    /// Exists from the start of the turn until the test ends.
+    var meter: ProcessorMeter? { state.withLock { $0.meter } }
+
+    /// Counts how often this test has passed the key, starting at 1.
+    func occurrence(of key: String) -> Int {
+        state.withLock {
+            $0.occurrences[key, default: 0] += 1
+            return $0.occurrences[key, default: 0]
+        }
     }
 
     /// Runs a test's body, and then ends its hosts. After a failure their logs are kept first.
@@ -103,7 +116,10 @@ final class Turn: Sendable {
         expiry.continuation.finish()
         let last = state.withLock { exchange(&$0, with: State()) }
         guard let number = last.number, let start = last.start else { return }
-        Turn.say("TIME: \(String(format: "%.1f", (.now - start) / .seconds(1))) s \(name)")
+        let elapsed = String(format: "%.1f", (.now - start) / .seconds(1))
+        let processor: String = last.meter?.seconds.map { String(format: "%.1f", $0) } ?? "unknown"
+        last.meter?.stop()
+        Turn.say("TIME: \(processor) s processor, \(elapsed) s elapsed: \(name)")
         Task { await Scheduler.shared.leave(number) }
     }
 

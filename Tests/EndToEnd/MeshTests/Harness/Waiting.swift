@@ -7,13 +7,20 @@ import Testing
 /// Short tests stay below a permit's lease, so that its end can't pass for a cut.
 var timeout: Duration { Turn.current?.schedule.demand == .short ? .seconds(25) : .seconds(45) }
 
+/// A poll that runs a command takes a processor from the programs that it waits for. The pause is therefore a multiple of the poll's
+/// duration, and the multiple grows with the wait: a long wait is for a timer or a lease, which polling doesn't shorten.
+func pause(afterPollOf duration: Duration, waited: Duration) -> Duration {
+    min(max(duration * (2 + 2 * (waited / .seconds(1))), .milliseconds(10)), .seconds(1))
+}
+
 /// Polls until the result isn't nil.
 func awaited<Value>(
     _ what: @autoclosure () -> String, within limit: Duration = timeout,
     sourceLocation: SourceLocation = #_sourceLocation,
     _ question: () async throws -> Value?
 ) async throws -> Value {
-    let deadline = ContinuousClock.now + limit
+    let firstStart = ContinuousClock.now
+    let deadline = firstStart + limit
     while true {
         let start = ContinuousClock.now
         if let value = try await question() { return value }
@@ -23,9 +30,7 @@ func awaited<Value>(
             Issue.record(Comment(rawValue: failure), sourceLocation: sourceLocation)
             throw HarnessError(failure)
         }
-        // A poll that runs a command would otherwise keep a processor from the programs that it waits for.
-        let pause: Duration = (ContinuousClock.now - start) * 2
-        try await Task.sleep(for: min(max(pause, .milliseconds(10)), .milliseconds(300)))
+        try await Task.sleep(for: pause(afterPollOf: .now - start, waited: start - firstStart))
     }
 }
 

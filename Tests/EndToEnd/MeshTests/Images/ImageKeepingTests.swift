@@ -24,7 +24,7 @@ struct ImageKeepingTests {
 
     @Test(
         "changes outlive a restart, but neither another image nor the workload; volumes outlive the image",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func changes(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let maker = ImageMaker(mesh: mesh)

@@ -47,30 +47,33 @@ struct ImageMaker {
         _ name: String, _ programs: [String] = usual, more: String = "", config: [String] = []
     ) async throws -> String {
         try Skip.unlessInstalled("skopeo", "umoci")
-        let tree = "\(mesh.work)/\(name).tree"
-        let layout = "\(mesh.work)/\(name).oci"
-        let options = config.map { "--\($0)" }
-        let pack = """
-            cd "$root" && { \(more.isEmpty ? "true" : more)
-            }
-            tar --owner=0 --group=0 --exclude=./data -cf "$root.tar" .
-            tar --owner=33 --group=33 -rf "$root.tar" ./data
-            umoci init --layout "$layout" && umoci new --image "$layout:1"
-            umoci raw add-layer --image "$layout:1" "$root.tar"
-            umoci config --image "$layout:1" "${options[@]}"
-            chmod -R a+rX "$layout"
+        let quoted = config.map { "'--\($0.replacingOccurrences(of: "'", with: "'\\''"))'" }
+        let recipe = """
+            set -- "$PWD/tree" \(programs.joined(separator: " "))
+            \(Self.script)
+            (cd "$root" && { \(more.isEmpty ? "true" : more)
+            })
+            tar -C "$root" --owner=0 --group=0 --exclude=./data -cf tree.tar .
+            tar -C "$root" --owner=33 --group=33 -rf tree.tar ./data
+            umoci init --layout layout && umoci new --image layout:1
+            umoci raw add-layer --image layout:1 tree.tar
+            umoci config --image layout:1 \(quoted.joined(separator: " "))
+            chmod -R a+rX layout
+            rm -rf "$root" tree.tar
             """
-        let arguments = options.map { "'\($0.replacingOccurrences(of: "'", with: "'\\''"))'" }
-        let made = try await mesh.start(
-            [
-                "bash", "-c",
-                "layout='\(layout)'; options=(\(arguments.joined(separator: " ")))\n\(Self.script)\n\(pack)",
-                "make",
-                tree,
-            ] + programs, as: "make-\(name)"
-        ).outcome()
-        guard made.isSuccess else { throw HarnessError("the image \(name) can't be made: \(made)") }
+        // Two images of one test must differ in their digests, even if their recipes are equal.
+        let key = "\(Turn.current?.occurrence(of: recipe) ?? 1) \(recipe)"
+        let shared = try await SharedImages.shared.layout(for: key, recipe: recipe)
+        let layout = "\(mesh.work)/\(name).oci"
+        let copied = try await mesh.host(
+            "sh", "-c", "umask 022; exec cp -rT \"$1\" \"$2\"", "sh", shared, layout)
+        guard copied.isSuccess else { throw HarnessError("the image \(name) can't be copied: \(copied)") }
         return layout
+    }
+
+    /// A command for `more` that writes a file.
+    static func file(_ path: String, _ text: String) -> String {
+        "printf %s '\(text.replacingOccurrences(of: "'", with: "'\\''"))' >\(path)"
     }
 
     /// Makes an image, and imports it under its name.

@@ -43,7 +43,7 @@ struct ImageTests {
 
     @Test(
         "a program runs as its image says, has docker's rights and nothing of the host, and its files keep their owners",
-        arguments: Setting.all)
+        arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func runs(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let maker = ImageMaker(mesh: mesh)
@@ -90,7 +90,8 @@ struct ImageTests {
         }
     }
 
-    @Test("what the config file says of it stands before the image", arguments: Setting.pairs)
+    @Test(
+        "what the config file says of it stands before the image", arguments: Effort.first(of: Setting.pairs))
     func configured(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let maker = ImageMaker(mesh: mesh)
@@ -141,7 +142,9 @@ struct ImageTests {
         }
     }
 
-    @Test("a server of an image answers callers, and calls others itself", arguments: Setting.all)
+    @Test(
+        "a server of an image answers callers, and calls others itself",
+        arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func serves(_ setting: Setting) async throws {
         try Skip.unlessInstalled("nginx", "curl")
         try await Mesh.with(setting) { mesh in

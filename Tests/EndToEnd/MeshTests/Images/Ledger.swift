@@ -25,8 +25,8 @@ enum Ledger {
     /// - Returns: an OCI layout whose /ledger is that program.
     static func image(_ mesh: Mesh, rests: Bool = false) async throws -> String {
         try Skip.unlessInstalled("sqlite3")
-        let file = try mesh.write((rests ? "rest='sleep 0.03'\n" : "") + script, to: "ledger.sh")
-        return try await ImageMaker(mesh: mesh).make("ledger", programs, more: "cp \(file) ledger")
+        let file = ImageMaker.file("ledger", (rests ? "rest='sleep 0.03'\n" : "") + script)
+        return try await ImageMaker(mesh: mesh).make("ledger", programs, more: file)
     }
 
     /// The numbers that the program has acknowledged.

@@ -6,7 +6,9 @@ import Testing
 
 @Suite(.scheduled(.medium))
 struct RegistryTests {
-    @Test("a launch pulls what isn't there; two at once don't disturb each other", arguments: Setting.pairs)
+    @Test(
+        "a launch pulls what isn't there; two at once don't disturb each other",
+        arguments: Effort.first(of: Setting.pairs))
     func pulls(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let (_, registry) = try await Registry(mesh: mesh).start()
@@ -158,7 +160,10 @@ struct RegistryTests {
                 try #require(saved.isSuccess, "\(saved)")
                 #expect(try await mesh.host("mesh", "image", "import", file).isSuccess)
             }
-            let input = open("\(mesh.work)/small.tree.tar", O_RDONLY | O_CLOEXEC)
+            // The largest blob is the image's only layer.
+            let extract = "gzip -dc $(ls -S \(layout)/blobs/sha256/* | head -n 1) >tree.tar"
+            try #require(try await mesh.host("sh", "-c", extract).isSuccess)
+            let input = open("\(mesh.work)/tree.tar", O_RDONLY | O_CLOEXEC)
             defer { close(input) }
             let piped = try await mesh.start(
                 ["mesh", "image", "import", "-", "piped"], as: "import", input: input

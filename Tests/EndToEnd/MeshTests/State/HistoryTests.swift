@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import Simulator
+import Histories
 import Testing
 
 /// Clients at every replica write down what they see while something breaks, and all of it together has to be linearizable.

@@ -1,7 +1,7 @@
 // Clients of a strong state that write down what they ask and are answered, and the history that comes of it.
 
 import Foundation
-import Simulator
+import Histories
 import Testing
 
 /// A program behind one replica. It reads, writes and swaps four registers, one after the other, until its input ends.

@@ -51,7 +51,7 @@ struct ReplicaClockTests {
 
     @Test(
         "one that is set back an hour names whose changes it doesn't follow, and has them once it is right",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func behind(_ setting: Setting) async throws {
         try await with(setting) { mesh in
             let right = try ReplicaShell(mesh)
@@ -83,7 +83,7 @@ struct ReplicaClockTests {
     /// No more than fifty minutes: at an hour its certificate has ended, see `start`.
     @Test(
         "one that is ahead is named by the others, keeps its changes, and they come when it is that late",
-        arguments: Setting.otherPairs)
+        arguments: Effort.first(of: Setting.otherPairs))
     func ahead(_ setting: Setting) async throws {
         try await with(setting) { mesh in
             let clock = try FakeClock(mesh)

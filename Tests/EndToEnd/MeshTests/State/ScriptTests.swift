@@ -8,7 +8,9 @@ import Testing
 struct ScriptTests {
     private static let eventual = ["--consistency", "eventual"]
 
-    @Test("redis-cli runs scripts, and what they write is there after a restart", arguments: Setting.all)
+    @Test(
+        "redis-cli runs scripts, and what they write is there after a restart",
+        arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func scripts(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")
@@ -39,7 +41,8 @@ struct ScriptTests {
     }
 
     @Test(
-        "redis-py's Lock and registered scripts work; a looping script gets an error", arguments: Setting.all)
+        "redis-py's Lock and registered scripts work; a looping script gets an error",
+        arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func library(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessPython("redis")

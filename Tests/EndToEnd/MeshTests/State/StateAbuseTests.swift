@@ -59,7 +59,9 @@ struct StateAbuseTests {
         #expect(outcome.line == "done", "\(outcome)")
     }
 
-    @Test("lengths that can't be are refused by name, and take no memory", arguments: Setting.pairs)
+    @Test(
+        "lengths that can't be are refused by name, and take no memory",
+        arguments: Effort.first(of: Setting.pairs))
     func lengths(_ setting: Setting) async throws {
         let outcome = try await run(
             setting,
@@ -91,7 +93,7 @@ struct StateAbuseTests {
 
     @Test(
         "a hundred thousand requests on one connection are answered in order, and others meanwhile",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func pipelining(_ setting: Setting) async throws {
         let outcome = try await run(
             setting,
@@ -157,7 +159,9 @@ struct StateAbuseTests {
         #expect(outcome.line == "done", "\(outcome)")
     }
 
-    @Test("writes faster than the disk wait for it, and the state lives on", arguments: Setting.pairs)
+    @Test(
+        "writes faster than the disk wait for it, and the state lives on",
+        arguments: Effort.first(of: Setting.pairs))
     func flood(_ setting: Setting) async throws {
         let outcome = try await run(
             setting, configuration: "fsync: always\n",

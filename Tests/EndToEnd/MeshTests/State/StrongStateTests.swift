@@ -20,7 +20,7 @@ struct StrongStateTests {
 
     @Test(
         "what one replica has answered every other shows, and one that is killed stops nobody",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func agreement(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")
@@ -77,7 +77,7 @@ struct StrongStateTests {
 
     @Test(
         "replicas that end in order leave a state that goes on, down to the last one",
-        arguments: Setting.otherPairs)
+        arguments: Effort.first(of: Setting.otherPairs))
     func orderly(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")

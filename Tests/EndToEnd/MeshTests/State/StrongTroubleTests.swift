@@ -36,7 +36,9 @@ struct StrongTroubleTests {
         }
     }
 
-    @Test("while a long script runs, clients of every replica are answered BUSY", arguments: Setting.pairs)
+    @Test(
+        "while a long script runs, clients of every replica are answered BUSY",
+        arguments: Effort.first(of: Setting.pairs))
     func longScript(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("redis-cli")

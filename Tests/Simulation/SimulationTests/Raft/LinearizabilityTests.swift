@@ -1,5 +1,6 @@
 import Corpus
 import Foundation
+import Histories
 import Simulator
 import Testing
 

@@ -1,3 +1,4 @@
+import Histories
 import Primitives
 import ReplicatedState
 

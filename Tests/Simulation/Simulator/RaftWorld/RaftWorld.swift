@@ -11,6 +11,7 @@
 //   over all faults end: each member has to serve its clients again, and all have to become equal. Last, the clients'
 //   history has to be linearizable.
 
+import Histories
 import Primitives
 import ReplicatedState
 

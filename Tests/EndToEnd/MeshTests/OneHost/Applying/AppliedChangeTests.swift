@@ -23,7 +23,7 @@ struct AppliedChangeTests {
 
     @Test(
         "volumes_from shares volumes without a name, with the data that they have",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func volumes(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("app", config: ["config.volume=/own"])
@@ -78,7 +78,9 @@ struct AppliedChangeTests {
         }
     }
 
-    @Test("an emptyDir outlives its container, and not its Pod", arguments: Setting.pairs)
+    @Test(
+        "an emptyDir outlives its container, and not its Pod",
+        arguments: Effort.first(of: Setting.pairs.reversed()))
     func emptyDirectory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try await ImageMaker(mesh: mesh).add("app")

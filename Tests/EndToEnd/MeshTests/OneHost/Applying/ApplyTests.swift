@@ -33,7 +33,7 @@ struct ApplyTests {
 
     @Test(
         "what is applied outlives its runner, comes back after its end, and changes as its file does",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func keeps(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let command = "command: [python3, -m, http.server, \"8080\"]"
@@ -79,7 +79,7 @@ struct ApplyTests {
 
     @Test(
         "a runner that was killed is started again by what it keeps, and goes on with its work",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func runnerIsKilled(_ setting: Setting) async throws {
         // With systemd, the service manager does this.
         guard access("/run/systemd/system", F_OK) != 0 else { return }
@@ -148,7 +148,7 @@ struct ApplyTests {
 
     @Test(
         "what runs is asked whether it does its work, and started again where it doesn't",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func health(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let program = try mesh.python("page", Self.page)

@@ -87,7 +87,9 @@ struct ComposeTests {
         """
     }
 
-    @Test("python with redis and postgres comes up in its order, and answers", arguments: Setting.pairs)
+    @Test(
+        "python with redis and postgres comes up in its order, and answers",
+        arguments: Effort.first(of: Setting.pairs))
     func shop(_ setting: Setting) async throws {
         try Skip.unlessInstalled("python3", "redis-server", "curl", "\(Installed.postgres)/bin/postgres")
         try await Mesh.with(setting) { mesh in
@@ -135,7 +137,9 @@ struct ComposeTests {
         #expect(listed.output.contains("PG_VERSION"), "\(listed)")
     }
 
-    @Test("nginx leads to two services, which its networks keep apart", arguments: Setting.otherPairs)
+    @Test(
+        "nginx leads to two services, which its networks keep apart",
+        arguments: Effort.first(of: Setting.otherPairs))
     func front(_ setting: Setting) async throws {
         try Skip.unlessInstalled("python3", "nginx", "curl")
         try await Mesh.with(setting) { mesh in
@@ -190,7 +194,7 @@ struct ComposeTests {
 
     @Test(
         "a worker takes what the page queues at mesh's own state, in place of a Redis",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func queue(_ setting: Setting) async throws {
         try Skip.unlessInstalled("redis-cli")
         try await Mesh.with(setting) { mesh in

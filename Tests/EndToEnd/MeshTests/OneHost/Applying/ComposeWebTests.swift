@@ -62,7 +62,9 @@ struct ComposeWebTests {
         """
     }
 
-    @Test("PHP with MariaDB answers behind Caddy, with a certificate", arguments: Setting.pairs)
+    @Test(
+        "PHP with MariaDB answers behind Caddy, with a certificate",
+        arguments: Effort.first(of: Setting.pairs))
     func shop(_ setting: Setting) async throws {
         try Skip.unlessInstalled("php", "caddy", "mariadbd", "mariadb", "curl")
         try await Mesh.with(setting) { mesh in

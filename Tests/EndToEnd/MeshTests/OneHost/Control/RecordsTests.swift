@@ -45,7 +45,7 @@ struct RecordsTests {
             edges.first { $0["from"].text?.hasSuffix("/w/\(name)") == true }, "\(outcome)")
     }
 
-    @Test("records of real flows are intact, joined and drawn", arguments: Setting.pairs)
+    @Test("records of real flows are intact, joined and drawn", arguments: Effort.first(of: Setting.pairs))
     func told(_ setting: Setting) async throws {
         try await eventful(setting) { mesh, _, cut in
             let verify = try await mesh.host("mesh", "records", "verify")

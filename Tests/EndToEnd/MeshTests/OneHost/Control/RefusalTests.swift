@@ -12,7 +12,7 @@ struct RefusalTests {
 
     @Test(
         "names, ports and callees that a program may not have are on record, once each",
-        arguments: Setting.all)
+        arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func recorded(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])

@@ -38,7 +38,9 @@ struct FoundPortsTests {
         }
     }
 
-    @Test("callers dial a port of serves where the program listens on another one", arguments: Setting.all)
+    @Test(
+        "callers dial a port of serves where the program listens on another one",
+        arguments: Effort.first(2, of: Setting.pairs + Setting.otherPairs))
     func led(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             // The program begins a second late, so that its port is asked about, too.

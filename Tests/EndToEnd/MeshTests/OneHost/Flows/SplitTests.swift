@@ -5,7 +5,9 @@ import Testing
 
 @Suite(.scheduled)
 struct SplitTests {
-    @Test("shares hold to a percent, and a version's name leads to it alone", arguments: Setting.pairs)
+    @Test(
+        "shares hold to a percent, and a version's name leads to it alone",
+        arguments: Effort.first(of: Setting.pairs))
     func split(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             for (version, options) in [("1.4", []), ("2.0", ["--join"])] {

@@ -12,7 +12,7 @@ struct RenewalTests {
 
     @Test(
         "no flow notices renewals, rotations of the root and a killed node; another node is started",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func outlives(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let (server, client) = try await mesh.holders(leafSeconds: 4)
@@ -60,7 +60,7 @@ struct RenewalTests {
 
     @Test(
         "a leaf that can't be renewed is said everywhere, and its end cuts every flow, busy or idle",
-        arguments: Setting.otherPairs)
+        arguments: Effort.first(of: Setting.otherPairs))
     func missed(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let (server, client) = try await mesh.holders(leafSeconds: 12)

@@ -61,7 +61,7 @@ struct HardeningTests {
     @Test(
         "a sidecar's key lies in locked memory alone, and is gone once it was replaced",
         .enabled(if: geteuid() == 0, "reading another process's memory needs root"),
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func keys(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let client = try mesh.launch(
@@ -167,11 +167,11 @@ struct ProcessMemory {
         defer { close(memory) }
         var areas: [Area] = []
         var range: Range<UInt>?
+        // A literal inside the loop would be compiled again for each line.
+        let heading = /([0-9a-f]+)-([0-9a-f]+) (..)/
         for line in ProcessFile.read("/proc/\(process)/smaps").split(separator: "\n") {
-            if let match = line.firstMatch(of: /^([0-9a-f]+)-([0-9a-f]+) rw/) {
-                range = UInt(match.1, radix: 16)!..<UInt(match.2, radix: 16)!
-            } else if line.firstMatch(of: /^[0-9a-f]+-[0-9a-f]+\s/) != nil {
-                range = nil
+            if let match = line.prefixMatch(of: heading) {
+                range = match.3 == "rw" ? UInt(match.1, radix: 16)!..<UInt(match.2, radix: 16)! : nil
             } else if line.hasPrefix("VmFlags:"), let area = range {
                 var bytes = [UInt8](repeating: 0, count: area.count)
                 let count = pread(memory, &bytes, bytes.count, off_t(area.lowerBound))

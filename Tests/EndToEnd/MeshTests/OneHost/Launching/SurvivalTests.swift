@@ -130,7 +130,7 @@ struct SurvivalTests {
 
     @Test(
         "a killed issuer's successor renews, keeps names, and serves new launches",
-        arguments: Setting.pairs)
+        arguments: Effort.first(of: Setting.pairs))
     func issuerKilled(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             try Nginx.write(mesh, name: "web", port: 8080)
