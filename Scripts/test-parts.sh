@@ -10,8 +10,8 @@
 
 # The commands of the current lane begin with these words.
 priority=()
-# The processes of the other lanes.
-lanes=()
+# The process of the second lane.
+lane=""
 
 end_tree() {
     local pid children
@@ -36,7 +36,7 @@ part() {
     "$@" || code=$?
     # Tests and scripts print the first form. Swift Testing prints the second for `.enabled(if:)`.
     sed -nE 's/.*SKIPPED: //p; s/^[^[:alnum:]]*Test (".*"|[^ ]+) skipped(: "(.*)"|\.)$/\1: \3/p' "$log" >>"$results/skips"
-    [ ${#priority[@]} = 0 ] || name+=" (when idle)"
+    [ ${#priority[@]} = 0 ] || name+=" (beside)"
     sed -nE 's/.*TIME: ([0-9.]+) s processor, ([0-9.]+) s elapsed: /\1 \2 /p' "$log" "$log.times" >>"$results/costs"
     processor=$(awk '/^TOTAL: / { sum += $2 } END { if (sum) printf "%d s", sum }' "$log.times")
     rm "$log.times"
@@ -44,25 +44,20 @@ part() {
     return "$code"
 }
 
-# alongside FUNCTION: runs it in a lane of its own. `collect` waits for all such lanes, and shows their output.
-alongside() {
-    ("$@"; exit 0) >"$scratch/lane-${#lanes[@]}" 2>&1 &
-    lanes+=($!)
-}
-
-# when_idle FUNCTION: its commands get a processor only while the other lanes wait.
-when_idle() {
-    local priority=(Scripts/when-idle)
-    "$1"
+# beside FUNCTION: runs it in the second lane, which gets a processor only while the first one waits. `collect` shows its output.
+beside() {
+    (
+        priority=(Scripts/when-idle)
+        "$1"
+        exit 0
+    ) >"$scratch/beside" 2>&1 &
+    lane=$!
 }
 
 collect() {
-    local index
-    for index in "${!lanes[@]}"; do
-        wait "${lanes[index]}" || echo "          a lane FAILED" >>"$results/times"
-        cat "$scratch/lane-$index"
-    done
-    lanes=()
+    wait "$lane" || echo "          the second lane FAILED" >>"$results/times"
+    lane=""
+    cat "$scratch/beside"
 }
 
 # measured [--each-test] COMMAND…: runs it at the lane's priority. With MESH_TEST_MEASURE=1 its processor time is recorded.
