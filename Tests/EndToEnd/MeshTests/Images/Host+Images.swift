@@ -18,7 +18,8 @@ extension Host {
         let key = "\(user?.name ?? "root") \(size ?? 0) \(indexes)"
         for (_, layout) in layouts { try await receive(layout) }
         if isNew, let saved = Host.savedStores.withLock({ $0[key] }) {
-            let script = #"install -d -m 700 -o "$3" -g "$4" "$2" && exec cp -a "$1" "$2/images""#
+            // The copy is synced as an import is, because some tests cut the host's power.
+            let script = #"install -d -m 700 -o "$3" -g "$4" "$2" && cp -a "$1" "$2/images" && sync -f "$2""#
             let owner: Person = user ?? mesh.person
             return try await succeed(
                 ["sh", "-c", script, "sh", saved, mesh.state, "\(owner.uid)", "\(owner.gid)"])
