@@ -12,6 +12,7 @@
 //   A voter's promise is on the disk before its answer leaves. It never returns to a lower epoch, so overtaken data stays idle.
 //
 //   The holder changes the voters by Raft's rules: one host at a time, each change confirmed by a majority before the next.
+//   It makes a change only if the voters that have just granted are also a majority afterwards, since a new voter may be dead.
 //   A voter refuses a host that knows older voters than itself. A new holder first has the voters confirm its own term.
 
 import Primitives
@@ -174,10 +175,12 @@ package struct Lease: Sendable {
         let times = voters.compactMap { grants[$0] }.sorted(by: >)
         guard times.count * 2 > voters.count else { return }
         guard record.voters.term == term else { return change(to: record.voters.hosts, at: now) }
-        let end = times[voters.count / 2] + Limits.leaseDuration
+        let confirmedAt: MonotonicTime = times[voters.count / 2]
+        let end = confirmedAt + Limits.leaseDuration
         guard end > now else { return }
         deadline = max(end, deadline ?? end)
-        let next = voters == record.voters.hosts ? nextVoters(facts) : voters
+        let granting: Set<String> = Set(grants.filter { $0.value >= confirmedAt }.keys)
+        let next = voters == record.voters.hosts ? nextVoters(facts, granting: granting) : voters
         if facts.mayChangeVoters, next != record.voters.hosts { change(to: next, at: now) }
     }
 
@@ -189,7 +192,9 @@ package struct Lease: Sendable {
 
     /// The next step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
     /// two voters would stop the service by its absence. The home also votes alone rather than depend on a witness.
-    private func nextVoters(_ facts: Facts) -> [String] {
+    ///
+    /// - Parameter granting: the voters that have granted the last confirmed request.
+    private func nextVoters(_ facts: Facts, granting: Set<String>) -> [String] {
         let present = record.voters.hosts
         let others = present.filter { $0 != host }
         let living: [String] =
@@ -201,13 +206,20 @@ package struct Lease: Sendable {
         let answering: [String] = runners + witnesses.prefix(1)
         let seated: [String] = runners.count == 1 && !witnesses.isEmpty ? runners : answering + silent
         let wanted = seated.prefix(answering.count >= 5 ? 5 : seated.count >= 3 ? 3 : 1)
-        // Silent voters leave first, so that those that remain always have a majority.
-        let all: [String] = runners + witnesses + silent
-        if let missing = wanted.first(where: { !present.contains($0) }) {
+        func keepsMajority(_ hosts: [String]) -> Bool {
+            hosts.count(where: granting.contains) * 2 > hosts.count
+        }
+
+        let missing: String? = wanted.first { !present.contains($0) }
+        // A home that votes alone can't gain a second voter without depending on it.
+        if let missing, present.count == 1 || keepsMajority(present + [missing]) {
             return (present + [missing]).sorted()
         }
-        let surplus = all.last { present.contains($0) && !wanted.contains($0) }
-        return present.filter { $0 != surplus }
+        // Silent voters leave first. A voter that answers stays until its replacement has joined.
+        let removable: [String] = missing == nil ? runners + witnesses + silent : silent
+        let surplus: String? = removable.last { present.contains($0) && !wanted.contains($0) }
+        let remaining: [String] = present.filter { $0 != surplus }
+        return keepsMajority(remaining) ? remaining : present
     }
 }
 

@@ -116,6 +116,21 @@ struct LeaseTests {
         #expect(world.run(within: 15) { $0.writers == ["h1"] } != nil)
     }
 
+    @Test(
+        "a voter and the hosts that could replace it fail one after another, and the service keeps running",
+        arguments: [
+            (hosts: 4, lost: [2, 3]), (hosts: 6, lost: [3, 4, 5]), (hosts: 7, lost: [3, 4, 5, 6]),
+        ], 0...3)
+    func lostReplacement(layout: (hosts: Int, lost: [Int]), seconds: Int) {
+        var world = settled(hosts: layout.hosts)
+        for index in layout.lost {
+            world.reset(index, for: 600_000)
+            #expect(world.run(within: seconds) { $0.writers != ["h0"] } == nil)
+        }
+        #expect(world.run(within: 40) { $0.writers != ["h0"] } == nil)
+        #expect(world.violation == nil)
+    }
+
     // MARK: Random histories
 
     /// - Parameter speeds: of the hosts' clocks, in thousandths.
