@@ -17,6 +17,36 @@ extension FileBytes {
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)
         guard file >= 0 else { throw FileError(path, call: "open") }
         defer { close(file) }
+        try fill(file, at: path, with: bytes, isDurable: isDurable, prepare: prepare)
+    }
+
+    /// Makes or replaces a file in one step: a reader finds the old content or the new, whole. Of several writers at the same
+    /// time each succeeds, and the last one's content stays.
+    ///
+    /// - Parameters:
+    ///   - isDurable: the same holds after a power failure. False doesn't wait for the disk.
+    ///   - draft: the file's name until it is whole.
+    package static func replace(
+        _ path: String, with bytes: [UInt8], isDurable: Bool = true, mode: mode_t = 0o600,
+        draft: String? = nil, prepare: (Int32) -> Bool = { _ in true }
+    ) throws(FileError) {
+        do {
+            let draft: DraftFile = try DraftFile(named: draft ?? path + draftSuffix, mode: mode)
+            defer { close(draft.descriptor) }
+            try fill(draft.descriptor, at: draft.path, with: bytes, isDurable: isDurable, prepare: prepare)
+            guard rename(draft.path, path) == 0 else {
+                let error = FileError(path, call: "rename")
+                unlink(draft.path)
+                throw error
+            }
+        }
+        guard !isDurable || Durable.syncName(path) else { throw FileError(path, call: "fsync") }
+    }
+
+    /// Writes a new file's content, and removes the file if that fails.
+    private static func fill(
+        _ file: Int32, at path: String, with bytes: [UInt8], isDurable: Bool, prepare: (Int32) -> Bool
+    ) throws(FileError) {
         do throws(FileError) {
             guard prepare(file), write(bytes, to: file) else { throw FileError(path, call: "write") }
             guard !isDurable || fsync(file) == 0 else { throw FileError(path, call: "fsync") }
@@ -24,27 +54,6 @@ extension FileBytes {
             unlink(path)
             throw error
         }
-    }
-
-    /// Makes or replaces a file in one step: a reader finds the old content or the new, whole.
-    ///
-    /// - Parameters:
-    ///   - isDurable: the same holds after a power failure. False doesn't wait for the disk.
-    ///   - draft: the file's name until it is whole. Processes that may write at the same time need one each.
-    package static func replace(
-        _ path: String, with bytes: [UInt8], isDurable: Bool = true, mode: mode_t = 0o600,
-        draft: String? = nil, prepare: (Int32) -> Bool = { _ in true }
-    ) throws(FileError) {
-        let draft: String = draft ?? path + draftSuffix
-        // A draft that a crash has left may have another mode.
-        unlink(draft)
-        try create(draft, with: bytes, isDurable: isDurable, mode: mode, prepare: prepare)
-        guard rename(draft, path) == 0 else {
-            let error = FileError(path, call: "rename")
-            unlink(draft)
-            throw error
-        }
-        guard !isDurable || Durable.syncName(path) else { throw FileError(path, call: "fsync") }
     }
 
     /// Makes a file, or empties and fills it. It keeps its inode, so a mount of it shows the new content.

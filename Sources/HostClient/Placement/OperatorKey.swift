@@ -45,13 +45,7 @@ package struct OperatorKey {
 
     /// This host's key pair, created if it is missing or was revoked.
     package static func pair(_ paths: MeshPaths) throws -> SigningKeyPair {
-        try KeyFiles.makeDirectory(paths.policyKeyDirectory)
-        if FileStatus(paths.placementKeyFile) != nil {
-            let pair = SigningKeyPair(seed: try KeyFiles.key(paths.placementKeyFile))
-            if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
-        }
-        try KeyFiles.replace(paths.placementKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
-        return SigningKeyPair(seed: try KeyFiles.key(paths.placementKeyFile))
+        try KeyFiles.signingPair(at: paths.placementKeyFile, paths)
     }
 
     /// Why the certificate doesn't let this key place anything now; nil where it does.
@@ -109,6 +103,23 @@ extension MeshPaths {
 }
 
 extension KeyFiles {
+    /// The key pair in this file of the policy key directory. It is created if it is missing or was revoked.
+    package static func signingPair(at file: String, _ paths: MeshPaths) throws(CommandError)
+        -> SigningKeyPair
+    {
+        try makeDirectory(paths.policyKeyDirectory)
+        // A command and the agent may both find the key missing. Without the lock one would certify a key that the other replaces.
+        let lock: Int32 = open(paths.policyKeyDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        while flock(lock, LOCK_EX) != 0, errno == EINTR {}
+        if FileStatus(file) != nil {
+            let pair: SigningKeyPair = SigningKeyPair(seed: try key(file))
+            if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
+        }
+        try replace(file, try random().withUnsafeBytes { Array($0) })
+        return SigningKeyPair(seed: try key(file))
+    }
+
     /// A certificate for a policy key, or an operator's key, signed by a root.
     ///
     /// - Parameter host: the key id of the issuer of the host on which the key lies, where that is known.

@@ -63,13 +63,7 @@ struct PolicyKey {
 
     /// This host's key pair, created if it is missing or was revoked.
     static func pair(_ paths: MeshPaths) throws(CommandError) -> SigningKeyPair {
-        try KeyFiles.makeDirectory(paths.policyKeyDirectory)
-        if FileStatus(paths.policyKeyFile) != nil {
-            let pair = SigningKeyPair(seed: try KeyFiles.key(paths.policyKeyFile))
-            if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
-        }
-        try KeyFiles.replace(paths.policyKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
-        return SigningKeyPair(seed: try KeyFiles.key(paths.policyKeyFile))
+        try KeyFiles.signingPair(at: paths.policyKeyFile, paths)
     }
 
     /// Why the certificate doesn't make this key one of the domain's policy keys; nil where it does.

@@ -63,6 +63,41 @@ final class FileTests {
         #expect(FileBytes.read(top + "/a") == [1] && FileBytes.names(in: top) == ["a", "b"])
     }
 
+    @Test("a replacement during another one leaves that one's draft alone")
+    func overlappingReplacements() throws {
+        try FileBytes.replace(top + "/a", with: [1, 1]) { _ in
+            (try? FileBytes.replace(top + "/a", with: [2])) != nil && FileBytes.read(top + "/a") == [2]
+        }
+        #expect(FileBytes.read(top + "/a") == [1, 1] && FileBytes.names(in: top) == ["a"])
+    }
+
+    @Test("concurrent replacements all succeed, and a reader never finds a partial file")
+    func concurrentReplacements() async throws {
+        let path = top + "/a"
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for byte: UInt8 in 1...4 {
+                group.addTask {
+                    for _ in 0..<500 {
+                        try FileBytes.replace(path, with: [byte, byte], isDurable: false)
+                        try #require(FileBytes.read(path)?.count == 2)
+                    }
+                }
+            }
+            try await group.waitForAll()
+        }
+        #expect(FileBytes.names(in: top) == ["a"])
+    }
+
+    @Test("a draft that a crash has left is removed, and a directory of that name is reported")
+    func abandonedDraft() throws {
+        try FileBytes.create(top + "/a.new", with: [1], mode: 0o644)
+        try FileBytes.replace(top + "/a", with: [2])
+        #expect(FileBytes.names(in: top) == ["a"] && status("a").st_mode == S_IFREG | 0o600)
+        try Directory.makePrivate(top + "/a.new")
+        let error = #expect(throws: FileError.self) { try FileBytes.replace(self.top + "/a", with: [3]) }
+        #expect(error?.path == top + "/a.new" && error?.code == EEXIST)
+    }
+
     @Test("an update of one byte needs no new file, and one of two is a replacement")
     func update() throws {
         try FileBytes.update(top + "/a", with: [1, 1], isDurable: false)

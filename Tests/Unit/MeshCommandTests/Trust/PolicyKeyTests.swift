@@ -31,6 +31,20 @@ import Workloads
         JSON(parsing: Array(answer.text.utf8))?["key_id"].text
     }
 
+    @Test("callers that need the first operator's key at the same time all get the same key")
+    func concurrentFirstUse() async throws {
+        for _ in 0..<5 {
+            let mesh = FakeMesh()
+            _ = try domain(mesh, rootHere: true)
+            let paths = mesh.paths
+            async let first = OperatorKey.own(paths)?.certificate.signingKey
+            async let second = OperatorKey.own(paths)?.certificate.signingKey
+            let keys = try await [first, second]
+            let stored = try OperatorKey.pair(mesh.paths).publicKey
+            #expect(keys == [stored, stored])
+        }
+    }
+
     @Test("a local domain certifies its own policy key at once, and the same one again")
     func local() throws {
         let mesh = FakeMesh()

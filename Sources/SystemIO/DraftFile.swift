@@ -1,0 +1,50 @@
+// The temporary file that becomes another file's new content.
+//
+// A writer locks its draft, so that other writers can tell it from a draft that a crash has left. They then use another name
+// instead of waiting, because the first writer may be a suspended command.
+
+import Glibc
+
+struct DraftFile {
+    let path: String
+    /// The draft belongs to this writer until the caller closes the descriptor.
+    let descriptor: Int32
+
+    /// Creates an empty file with this name, or with a numbered one if the name is in use.
+    init(named name: String, mode: mode_t) throws(FileError) {
+        var number: Int = 0
+        while true {
+            let path: String = number == 0 ? name : "\(name).\(number)\(FileBytes.draftSuffix)"
+            number += 1
+            // A draft that a crash has left may have another mode or owner, so it isn't reused.
+            let isBlocked: Bool = !DraftFile.removeIfAbandoned(path)
+            let file: Int32 = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)
+            guard file >= 0 else {
+                if errno == EEXIST, !isBlocked { continue }
+                throw FileError(path, call: "open")
+            }
+            if DraftFile.claim(file, at: path) {
+                (self.path, descriptor) = (path, file)
+                return
+            }
+            close(file)
+        }
+    }
+
+    /// Returns false if the name has an abandoned file that can't be removed.
+    private static func removeIfAbandoned(_ path: String) -> Bool {
+        let file: Int32 = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY)
+        defer { if file >= 0 { close(file) } }
+        let isAbandoned: Bool = file >= 0 ? claim(file, at: path) : errno != ENOENT
+        return !isAbandoned || unlink(path) == 0 || errno == ENOENT
+    }
+
+    /// Locks the file. Returns false if another writer has the lock, or has moved or removed the file meanwhile.
+    private static func claim(_ file: Int32, at path: String) -> Bool {
+        // A file system without locks still works for a single writer.
+        guard flock(file, LOCK_EX | LOCK_NB) == 0 else { return errno != EWOULDBLOCK }
+        var (opened, named): (stat, stat) = (stat(), stat())
+        guard lstat(path, &named) == 0 else { return errno != ENOENT }
+        return fstat(file, &opened) != 0 || opened.st_ino == named.st_ino
+    }
+}
