@@ -149,7 +149,7 @@ package struct HostCall {
         flock(file, LOCK_EX)
         guard FileStatus(location) == nil else { return }
         try receive(BlobRequest(hash: hash, start: UInt64(max(0, lseek(file, 0, SEEK_END)))), to: file)
-        guard HostCall.hash(of: file) == hash else {
+        guard FileHash.of(file) == hash else {
             unlink(draft)
             throw CommandError(
                 "it has sent something else in the place of \(hash.prefix(12))", fix: "try again")
@@ -206,16 +206,5 @@ package struct HostCall {
                 piece = Array(buffer[..<count])
             }
         }
-    }
-
-    package static func hash(of file: Int32) -> String {
-        var hash = SHA256.Incremental()
-        var buffer = [UInt8](repeating: 0, count: 1 << 18)
-        var offset: off_t = 0
-        while case let count = pread(file, &buffer, buffer.count, offset), count > 0 {
-            buffer.withUnsafeBytes { hash.update(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
-            offset += off_t(count)
-        }
-        return hash.finalize().hex
     }
 }

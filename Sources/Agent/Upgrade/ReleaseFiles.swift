@@ -32,18 +32,18 @@ package enum ReleaseFile: String, CaseIterable {
         let file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o700)
         guard file >= 0 else { throw unwritten(in: directory) }
         defer { close(file) }
-        var (hash, count) = (SHA256.Incremental(), 0)
+        var (hash, count) = (FileHash(), 0)
         do {
             while case let piece = try next(), !piece.isEmpty {
                 count += piece.count
                 guard count <= ReleaseFile.bytesMaximum else {
                     throw CommandError("\(rawValue) has more than 1 GiB", fix: "name a release of mesh")
                 }
-                hash.update(piece)
+                piece.withUnsafeBytes { hash.update($0) }
                 guard FileBytes.write(piece, to: file) else { throw unwritten(in: directory) }
             }
             guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: directory) }
-            let found = hash.finalize().hex
+            let found = hash.finalize()
             guard digest ?? found == found else {
                 throw CommandError("\(rawValue) has changed during the upgrade", fix: "try again")
             }
@@ -121,7 +121,7 @@ package final class HeldFile {
         }
     }
 
-    package var digest: String { HostCall.hash(of: descriptor) }
+    package var digest: String { FileHash.of(descriptor) }
 }
 
 /// Hashes each file once, however many processes run it.
