@@ -118,9 +118,9 @@ let productTargets: [Target] = [
     pure("SidecarLogic", ["Identity", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("NodeLogic", ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"]),
     pure("ReplicatedState", ["Primitives"]),
-    pure("Rendezvous", ["Primitives"]),
+    pure("Rendezvous", ["Primitives"], []),
     pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], busy + small),
-    pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], busy + small),
+    pure("AgentLogic", ["Identity", "Placement", "Primitives", "Workloads"], small),
 
     shell("SystemIO", ["CLinuxShims", "Identity", "Primitives"], busy),
     shell(

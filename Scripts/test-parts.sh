@@ -10,8 +10,9 @@
 
 # The commands of the current lane begin with these words.
 priority=()
-# The process of the second lane.
-lane=""
+is_beside=""
+# The processes of the lanes that run beside the main one.
+lanes=()
 
 end_tree() {
     local pid children
@@ -36,7 +37,7 @@ part() {
     "$@" || code=$?
     # Tests and scripts print the first form. Swift Testing prints the second for `.enabled(if:)`.
     sed -nE 's/.*SKIPPED: //p; s/^[^[:alnum:]]*Test (".*"|[^ ]+) skipped(: "(.*)"|\.)$/\1: \3/p' "$log" >>"$results/skips"
-    [ ${#priority[@]} = 0 ] || name+=" (beside)"
+    [ -z "$is_beside" ] || name+=" (beside)"
     sed -nE 's/.*TIME: ([0-9.]+) s processor, ([0-9.]+) s elapsed: /\1 \2 /p' "$log" "$log.times" >>"$results/costs"
     processor=$(awk '/^TOTAL: / { sum += $2 } END { if (sum) printf "%d s", sum }' "$log.times")
     rm "$log.times"
@@ -44,20 +45,25 @@ part() {
     return "$code"
 }
 
-# beside FUNCTION: runs it in the second lane, which gets a processor only while the first one waits. `collect` shows its output.
+# beside [--when-idle] FUNCTION: runs it in a new lane, whose output `collect` shows. With --when-idle the lane gets a processor
+# only while the others wait.
 beside() {
     (
-        priority=(Scripts/when-idle)
+        [ "$1" != --when-idle ] || { priority=(Scripts/when-idle) && shift; }
+        is_beside=yes
         "$1"
         exit 0
-    ) >"$scratch/beside" 2>&1 &
-    lane=$!
+    ) >"$scratch/lane-${#lanes[@]}" 2>&1 &
+    lanes+=($!)
 }
 
 collect() {
-    wait "$lane" || echo "          the second lane FAILED" >>"$results/times"
-    lane=""
-    cat "$scratch/beside"
+    local number
+    for number in "${!lanes[@]}"; do
+        wait "${lanes[number]}" || echo "          a parallel lane FAILED" >>"$results/times"
+        cat "$scratch/lane-$number"
+    done
+    lanes=()
 }
 
 # measured [--each-test] COMMAND…: runs it at the lane's priority. With MESH_TEST_MEASURE=1 its processor time is recorded.
