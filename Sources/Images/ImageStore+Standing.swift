@@ -21,8 +21,7 @@ extension ImageStore {
             replacedFile(name), Set(digests).sorted().joined(separator: "\n")
         )
         if isChosen { unlink(takenFile(name)) }
-        // Several launches may pull the image at once.
-        try KeyFiles.replace(path, Array(text.utf8), draft: "\(path).\(getpid())")
+        try KeyFiles.replace(path, Array(text.utf8))
     }
 
     /// The digest by which the domain runs a workload, where this host has none or another one that isn't meant to replace it.

@@ -236,8 +236,7 @@ package struct ImageStore {
     }
 
     private func write(_ image: StoredImage, to path: String) throws(CommandError) {
-        let draft = "\(path).\(getpid())"
-        do { try FileBytes.replace(path, with: image.encoded(), draft: draft) } catch {
+        do { try FileBytes.replace(path, with: image.encoded()) } catch {
             throw WriteFailure.unwritable(path, code: error.code)
         }
     }

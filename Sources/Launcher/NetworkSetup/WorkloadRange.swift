@@ -36,11 +36,10 @@ enum WorkloadRange {
                 "\(workload) moves from \(kept) to \(ranges.own), since its egress leads to addresses in the former"
             )
         }
-        // A full disk doesn't stop a launch. Each launch has a new file of its own, since several may begin at once.
-        let new = "\(file).\(getpid())"
+        // A full disk doesn't stop a launch.
         try? Directory.makeDurably(directory)
         // Without this file, the workload's records would make it count as one of an earlier release.
-        try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8), draft: new)
+        try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8))
         return ranges
     }
 

@@ -256,8 +256,7 @@ struct Run: ParsableCommand {
     private static func write(_ text: String, to path: String) throws(CommandError) {
         let directory = FilePath.directory(of: path)
         mkdir(directory, 0o700)
-        let draft = "\(path).\(getpid())"
-        do { try FileBytes.replace(path, with: Array(text.utf8), isDurable: false, draft: draft) } catch {
+        do { try FileBytes.replace(path, with: Array(text.utf8), isDurable: false) } catch {
             throw CommandError(
                 "\(path) can't be written: \(errorText(error.code))", fix: "check its directory",
                 exitCode: OrderedRun.ownFailure)
