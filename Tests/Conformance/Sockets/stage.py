@@ -24,7 +24,7 @@ def release_archive() -> Path:
 
 
 def release_skip_reason() -> str | None:
-    advice = "Scripts/build-releases builds the former releases"
+    advice = "Scripts/build-releases builds the earlier releases"
     if not os.environ.get("MESH_RELEASES"):
         return f"MESH_RELEASES isn't set; {advice}"
     return None if release_archive().exists() else f"MESH_RELEASES has no {release_archive()}; {advice}"

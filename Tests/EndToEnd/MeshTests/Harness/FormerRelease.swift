@@ -1,4 +1,4 @@
-// The files of former releases, which lie outside the repository.
+// The files of earlier releases, which lie outside the repository.
 
 import Foundation
 import Testing
@@ -30,10 +30,10 @@ enum FormerRelease: String, Sendable {
     /// The reason to skip a test that needs the executables, or nil if they are there.
     var skipReason: String? {
         guard FormerRelease.root != nil else {
-            return "MESH_RELEASES isn't set; Scripts/build-releases builds the former releases"
+            return "MESH_RELEASES isn't set; Scripts/build-releases builds the earlier releases"
         }
         guard !FileManager.default.fileExists(atPath: archive) else { return nil }
-        return "MESH_RELEASES has no \(archive); Scripts/build-releases builds the former releases"
+        return "MESH_RELEASES has no \(archive); Scripts/build-releases builds the earlier releases"
     }
 }
 
